@@ -34,7 +34,7 @@ export function traceKeyval(tracer: Tracer): ContextManager {
   const storage = new AsyncLocalStorage<Context>();
   const active = (): Context => storage.getStore() ?? ROOT_CONTEXT;
   const spans = new WeakMap<Call, Span>();
-  const calls = tracingChannel<Context, Call>('keyval:call');
+  const calls = tracingChannel<Call, Context>('keyval:call');
 
   calls.start.bindStore(storage, (call) => {
     const { name, attributes, root } = call;

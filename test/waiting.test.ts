@@ -24,9 +24,9 @@ for (const { previousMs, lowMs, highMs } of TABLE) {
   });
 }
 
-test('backoff delays are integers between the base and the cap for any seed', (t) => {
+test('backoff delays are integers between the base and the cap for any seed', async (t) => {
   const limits = fc.tuple(fc.integer({ min: 1, max: 1_000 }), fc.integer({ min: 0, max: 100_000 }));
-  fc.assert(
+  await fc.assert(
     fc.property(limits, fc.maxSafeNat(), ([baseMs, moreMs], seed) => {
       const prng = new Prng(seed);
       const backoff = new Backoff({ baseMs, capMs: baseMs + moreMs }, prng);

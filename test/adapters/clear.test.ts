@@ -1,7 +1,7 @@
 /** An adapter's `clear` takes effect in the order of the calls, even if it is not awaited. */
 import test from 'ava';
-import Keyv5 from 'keyv';
-import { Keyv as Keyv6 } from 'keyv6';
+import { Keyv as Keyv6 } from 'keyv';
+import Keyv5 from 'keyv5';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import { KeySpace } from '../../src/adapters/key-space.ts';
 import { KeyvalStore } from '../../src/adapters/keyv.ts';

@@ -7,9 +7,9 @@ import fc from '../helpers/fast-check.ts';
 const parts = ['a', ':', '/', '%', '%2F', '%uD800', '{', '}', '.', '.keep', '\ud83d', '\ude00', '\ufffd', 'é'];
 const names = fc.array(fc.constantFrom(...parts), { maxLength: 6 }).map((list) => list.join(''));
 
-test('KeySpace encodes any key from a third-party library as a valid keyval key and decodes it again', (t) => {
+test('KeySpace encodes any key from a third-party library as a valid keyval key and decodes it again', async (t) => {
   const space = new KeySpace('app/');
-  fc.assert(
+  await fc.assert(
     fc.property(names, (name) => {
       const key = space.keyOf(name);
       t.is(space.nameOf(key), name);
@@ -20,12 +20,12 @@ test('KeySpace encodes any key from a third-party library as a valid keyval key 
   );
 });
 
-test("two storage adapters for third-party libraries never use the same keyval key, even if one's key prefix starts with the other's", (t) => {
+test("two storage adapters for third-party libraries never use the same keyval key, even if one's key prefix starts with the other's", async (t) => {
   const spaces = ['app/', 'app/a/', 'app2/'].flatMap((prefix) => [
     new KeySpace(prefix),
     new KeySpace(prefix, KEEP_SUFFIX),
   ]);
-  fc.assert(
+  await fc.assert(
     fc.property(names, fc.constantFrom(...spaces), (name, space) => {
       const owners = spaces.filter((other) => other.nameOf(space.keyOf(name)) !== null);
       t.true(owners.length === 1 && owners[0] === space);

@@ -1,7 +1,7 @@
 /** The Keyv adapter with both major versions of Keyv. */
 import test from 'ava';
-import Keyv5 from 'keyv';
-import { Keyv as Keyv6 } from 'keyv6';
+import { Keyv as Keyv6 } from 'keyv';
+import Keyv5 from 'keyv5';
 import { KeyvalStore } from '../../src/adapters/keyv.ts';
 import { FileNode } from '../helpers/node.ts';
 

@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import Keyv5 from 'keyv';
-import { Keyv as Keyv6 } from 'keyv6';
+import { Keyv as Keyv6 } from 'keyv';
+import Keyv5 from 'keyv5';
 import { createStorage } from 'unstorage';
 import { KeyvalRateLimitStore } from '../../src/adapters/express-rate-limit.ts';
 import { KeyvalStore } from '../../src/adapters/keyv.ts';

@@ -3,8 +3,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { MemoryStore as HitMemory, type Options, type Store } from 'express-rate-limit';
 import session, { type SessionData } from 'express-session';
-import Keyv5 from 'keyv';
-import { Keyv as Keyv6 } from 'keyv6';
+import { Keyv as Keyv6 } from 'keyv';
+import Keyv5 from 'keyv5';
 import { createStorage, type Storage } from 'unstorage';
 import { KeyvalRateLimitStore } from '../../src/adapters/express-rate-limit.ts';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';

@@ -51,11 +51,11 @@ test('formatAddress adds the port, lowercases the host and puts an IPv6 host in 
   t.is(formatAddress({ host: 'FE80::1', port: 80 }), '[fe80::1]:80');
 });
 
-test('an address survives a round trip through formatAddress and parseAddress', (t) => {
+test('an address survives a round trip through formatAddress and parseAddress', async (t) => {
   const ipv4 = fc.ipV4();
   const ipv6 = fc.ipV6();
   const name = fc.stringMatching(/^[a-z]([a-z0-9-]{0,20}[a-z0-9])?$/);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(ipv4, ipv6, name), fc.integer({ min: 0, max: 65_535 }), (host, port) => {
       const written = formatAddress({ host, port });
       const read = parseAddress(written);
@@ -65,8 +65,8 @@ test('an address survives a round trip through formatAddress and parseAddress', 
   );
 });
 
-test('parseAddress returns an address or null for any string, and never throws', (t) => {
-  fc.assert(
+test('parseAddress returns an address or null for any string, and never throws', async (t) => {
+  await fc.assert(
     fc.property(fc.string(), (text) => {
       const address = parseAddress(text);
       if (address !== null) t.true(address.port >= 0 && address.port <= 65_535 && address.host !== '');

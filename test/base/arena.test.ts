@@ -33,10 +33,10 @@ test('allocate() returns a non-negative int32 handle to a block of the rounded-u
   }
 });
 
-test('allocated blocks never overlap, and usedBytes is the sum of their capacities', (t) => {
+test('allocated blocks never overlap, and usedBytes is the sum of their capacities', async (t) => {
   const size = fc.oneof(fc.integer({ min: 0, max: 200 }), fc.integer({ min: 0, max: BLOCK_BYTES_MAX }));
   const step = fc.record({ size, free: fc.option(fc.nat()) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 400, size: 'max' }), (steps) => {
       const arena = new Arena();
       const live: { ref: number; byte: number }[] = [];
@@ -100,10 +100,10 @@ test('the arena reuses a freed block instead of allocating another memory chunk'
   t.is(arena.reservedBytes, 2 * CHUNK_BYTES);
 });
 
-test('the arena reuses all freed blocks regardless of the order in which chunks become empty', (t) => {
+test('the arena reuses all freed blocks regardless of the order in which chunks become empty', async (t) => {
   const chunks = 6;
   const order = fc.shuffledSubarray(Array.from({ length: chunks }, (_, chunk) => chunk));
-  fc.assert(
+  await fc.assert(
     fc.property(order, order, (holed, emptied) => {
       const arena = new Arena();
       const live = new Set<number>();

@@ -14,7 +14,7 @@ class Thing implements BagItem {
 
 const names = (things: readonly Thing[]): number[] => things.map(({ name }) => name).sort((a, b) => a - b);
 
-test('a Bag agrees with a Set after random adds and deletes', (t) => {
+test('a Bag agrees with a Set after random adds and deletes', async (t) => {
   const steps = fc.array(fc.tuple(fc.boolean(), fc.nat({ max: 12 })), { maxLength: 200 });
   const holds = fc.property(steps, (all) => {
     const things = Array.from({ length: 13 }, (_, name) => new Thing(name));
@@ -32,7 +32,7 @@ test('a Bag agrees with a Set after random adds and deletes', (t) => {
       for (const one of things) t.is(bag.has(one), set.has(one));
     }
   });
-  fc.assert(holds, { numRuns: 50 });
+  await fc.assert(holds, { numRuns: 50 });
 });
 
 test('an object can be in only one Bag at a time, and adding it to a second Bag throws', (t) => {

@@ -54,9 +54,9 @@ test('pushing a NaN deadline or an id that is not a 31-bit integer throws an Ass
   t.is(heap.size, 0);
 });
 
-test('the heap pops random entries in sorted order', (t) => {
+test('the heap pops random entries in sorted order', async (t) => {
   const pair = fc.tuple(fc.integer({ min: -50, max: 50 }), fc.integer({ min: 0, max: 20 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pair, { maxLength: 300, size: 'max' }), (pairs) => {
       const heap = new BinaryHeap();
       for (const [deadline, id] of pairs) heap.push(deadline, id);
@@ -65,7 +65,7 @@ test('the heap pops random entries in sorted order', (t) => {
   );
 });
 
-test('the heap agrees with a sorted array after random pushes and pops', (t) => {
+test('the heap agrees with a sorted array after random pushes and pops', async (t) => {
   const push = fc.record({ deadline: fc.nat(30), id: fc.nat(30) });
   const steps = fc.array(
     fc.oneof({ weight: 3, arbitrary: push }, { weight: 2, arbitrary: fc.constant('pop' as const) }),
@@ -74,7 +74,7 @@ test('the heap agrees with a sorted array after random pushes and pops', (t) => 
       size: 'max',
     },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (sequence) => {
       const heap = new BinaryHeap();
       const model: Pair[] = [];

@@ -11,8 +11,8 @@ const field = fc.oneof(
   fc.uint8Array({ maxLength: 400 }).map((value) => ['bytes', value] as const),
 );
 
-test('ByteReader reads back every field that ByteWriter wrote', (t) => {
-  fc.assert(
+test('ByteReader reads back every field that ByteWriter wrote', async (t) => {
+  await fc.assert(
     fc.property(fc.array(field, { maxLength: 20 }), (fields) => {
       const writer = new ByteWriter();
       for (const [kind, value] of fields) {

@@ -42,10 +42,10 @@ test('integers are written in big-endian byte order', (t) => {
   );
 });
 
-test('16-, 32-, 48- and 64-bit integers read back as they were written', (t) => {
+test('16-, 32-, 48- and 64-bit integers read back as they were written', async (t) => {
   const bytes = new Uint8Array(9);
   const max = (bits: number) => fc.integer({ min: 0, max: 2 ** bits - 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(max(16), max(32), max(48), fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), (u16, u32, u48, u64) => {
       writeU16(bytes, 1, u16);
       t.is(readU16(bytes, 1), u16);
@@ -80,9 +80,9 @@ test('copyBytes copies any length between two arrays', (t) => {
   }
 });
 
-test('copyBytes handles overlapping ranges of one array in both directions', (t) => {
+test('copyBytes handles overlapping ranges of one array in both directions', async (t) => {
   const place = fc.integer({ min: 0, max: 100 });
-  fc.assert(
+  await fc.assert(
     fc.property(place, place, place, (start, length, at) => {
       const bytes = Uint8Array.from({ length: 200 }, (_, index) => index);
       const expected = Uint8Array.from(bytes);
@@ -138,8 +138,8 @@ test('hashBytes spreads numbered keys evenly over the low bits', (t) => {
   t.true(chiSquare < 330, `chi² of 255 degrees of freedom: ${chiSquare}`); // A uniform hash exceeds this bound once in a thousand trials.
 });
 
-test('hashView returns the same hash as hashBytes for any range and seed', (t) => {
-  fc.assert(
+test('hashView returns the same hash as hashBytes for any range and seed', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 2 * PADDING, maxLength: 40 }), fc.integer(), (padded, seed) => {
       const bytes = padded.subarray(PADDING);
       t.is(hashView(viewOf(bytes), 1, bytes.length - 2, seed), hashBytes(bytes, 1, bytes.length - 2, seed));
@@ -159,7 +159,7 @@ test('copyWords copies exactly the given range, for every length and alignment',
   }
 });
 
-test('the prefix tests agree with those of strings, and ignore the bytes outside a range', (t) => {
+test('the prefix tests agree with those of strings, and ignore the bytes outside a range', async (t) => {
   const text = fc.stringMatching(/^[ab]{0,3}$/);
   const agrees = (before: string, key: string, after: string, prefix: string): boolean => {
     const [start, end] = [before.length, before.length + key.length];
@@ -169,5 +169,5 @@ test('the prefix tests agree with those of strings, and ignore the bytes outside
       rangeStartsWith(Buffer.from(before + key + after), start, end, Buffer.from(prefix)) === expected
     );
   };
-  t.notThrows(() => fc.assert(fc.property(text, text, text, text, agrees)));
+  await t.notThrowsAsync(() => fc.assert(fc.property(text, text, text, text, agrees)));
 });

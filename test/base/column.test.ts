@@ -11,7 +11,7 @@ for (const [name, create] of [
   ['a column without spare capacity', () => new IntColumn((index) => index + 1)],
   ['a float column', () => new FloatColumn()],
 ] as const) {
-  test(`${name} agrees with a Map, and a write allocates at most one page`, (t) => {
+  test(`${name} agrees with a Map, and a write allocates at most one page`, async (t) => {
     const run = fc.property(writes, (pairs) => {
       const column = create();
       const model = new Map<number, number>();
@@ -24,6 +24,6 @@ for (const [name, create] of [
       }
       for (const [index, value] of model) t.is(column.get(index), value);
     });
-    fc.assert(run, { numRuns: 30 });
+    await fc.assert(run, { numRuns: 30 });
   });
 }

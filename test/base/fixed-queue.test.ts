@@ -114,7 +114,7 @@ function expectEqual(actual: unknown, expected: unknown): void {
   if (actual !== expected) throw new Error(`expected ${expected}, got ${actual}`);
 }
 
-test('the queue agrees with an array after random push, shift and clear calls', (t) => {
+test('the queue agrees with an array after random push, shift and clear calls', async (t) => {
   const command = fc.oneof(
     // There are nearly as many shifts as pushes, and few clears, so that the ring wraps around and grows.
     { weight: 30, arbitrary: fc.integer().map((item) => new Push(item)) },
@@ -122,7 +122,7 @@ test('the queue agrees with an array after random push, shift and clear calls', 
     { weight: 1, arbitrary: fc.constant(new Clear()) },
   );
   const commands = fc.commands([command], { maxCommands: 200, size: 'max' });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: 60 }), commands, (capacity, sequence) => {
       fc.modelRun(() => ({ model: { items: [], capacity }, real: new FixedQueue<number>(capacity) }), sequence);
     }),

@@ -30,8 +30,8 @@ test('crc16 matches the test vector in the Redis Cluster specification', (t) => 
   t.is(crcOf(''), 0);
 });
 
-test('crc16 agrees with a bit-by-bit reference implementation for random bytes', (t) => {
-  fc.assert(
+test('crc16 agrees with a bit-by-bit reference implementation for random bytes', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => crc16(bytes, 0, bytes.length) === crc16ByBits(bytes)),
   );
   t.pass();

@@ -23,9 +23,9 @@ test('a name with any byte missing, added or replaced is not a record', (t) => {
       t.false(isRecordName(Buffer.from(RECORD.slice(0, at) + inserted + RECORD.slice(at + removed))), `${at}`);
 });
 
-test('a record has the hash slot of its key, and its name yields that key', (t) => {
+test('a record has the hash slot of its key, and its name yields that key', async (t) => {
   const keys = fc.string({ unit: fc.constantFrom('a', '{', '}', '\0', '/.keep', 'é'), minLength: 1, maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(keys, (text) => {
       const key = Buffer.from(text);
       const prefix = recordPrefixOf(key);

@@ -42,8 +42,8 @@ const command = fc.record({
   payloadBytes: fc.oneof(fc.integer({ min: 0, max: 200 }), fc.integer({ min: 0, max: payloadBytesMax(16_384) })),
 });
 
-test('KeyIndex agrees with a Map after random inserts, removals and resizes', (t) => {
-  fc.assert(
+test('KeyIndex agrees with a Map after random inserts, removals and resizes', async (t) => {
+  await fc.assert(
     fc.property(fc.array(command, { maxLength: 300, size: 'max' }), (commands) => {
       const arena = new Arena();
       const index = new KeyIndex(arena);
@@ -168,9 +168,9 @@ test('the index stores a key of 65,535 bytes together with a payload', (t) => {
   t.is(find(index, key), -1);
 });
 
-test('each inserted key adds no more memory on average than indexBytesNeeded() predicts', (t) => {
+test('each inserted key adds no more memory on average than indexBytesNeeded() predicts', async (t) => {
   const size = fc.record({ key: fc.integer({ min: 1, max: 40 }), payload: fc.integer({ min: 0, max: 300 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(size, fc.integer({ min: 1, max: 300 }), ({ key, payload }, count) => {
       const index = new KeyIndex(new Arena());
       const empty = index.bytes;

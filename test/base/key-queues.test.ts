@@ -6,7 +6,7 @@ interface Member {
   readonly keys: readonly number[];
 }
 
-test('when items wait in FIFO queues for several keys, an item can proceed as soon as no earlier item needs any of its keys', (t) => {
+test('when items wait in FIFO queues for several keys, an item can proceed as soon as no earlier item needs any of its keys', async (t) => {
   const steps = fc.array(fc.oneof(fc.uniqueArray(fc.nat(4), { minLength: 1, maxLength: 3 }), fc.nat(20)));
   const property = fc.property(steps, (list) => {
     const queues = new KeyQueues<number, Member>();
@@ -26,5 +26,5 @@ test('when items wait in FIFO queues for several keys, an item can proceed as so
       }
     }
   });
-  t.notThrows(() => fc.assert(property));
+  await t.notThrowsAsync(() => fc.assert(property));
 });

@@ -6,8 +6,8 @@ import fc from '../helpers/fast-check.ts';
 /** The allowed difference from Math.log, in units in the last place. */
 const ULPS_MAX = 4;
 
-test('naturalLog agrees with Math.log up to rounding, from the smallest double to 1', (t) => {
-  fc.assert(
+test('naturalLog agrees with Math.log up to rounding, from the smallest double to 1', async (t) => {
+  await fc.assert(
     fc.property(fc.double({ min: Number.MIN_VALUE, max: 1, noNaN: true }), (x) => {
       const expected = Math.log(x);
       return Math.abs(naturalLog(x) - expected) <= ULPS_MAX * Number.EPSILON * Math.abs(expected);

@@ -2,7 +2,7 @@ import test from 'ava';
 import { NumberSet } from '../../src/base/number-set.ts';
 import fc from '../helpers/fast-check.ts';
 
-test('NumberSet agrees with a Set after random adds and deletes', (t) => {
+test('NumberSet agrees with a Set after random adds and deletes', async (t) => {
   const step = fc.record({ number: fc.oneof(fc.nat(20), fc.nat(2000)), adds: fc.boolean() });
   const run = fc.property(fc.array(step), (steps) => {
     const numbers = new NumberSet();
@@ -17,5 +17,5 @@ test('NumberSet agrees with a Set after random adds and deletes', (t) => {
     }
     t.deepEqual(numbers.toArray(), Int32Array.from(model).sort());
   });
-  fc.assert(run);
+  await fc.assert(run);
 });

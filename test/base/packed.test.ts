@@ -74,7 +74,7 @@ test.serial('Y4: a repetition of any field is found in a crowded hash table', (t
     t.throws(() => unpack(encodeElements('hash', [...fields, field], headerOf('hash'))), { message: /repeated/ });
 });
 
-test.serial('Y2: a damaged value is either rejected or the canonical encoding of its elements', (t) => {
+test.serial('Y2: a damaged value is either rejected or the canonical encoding of its elements', async (t) => {
   const text = fc.string({ unit: fc.constantFrom('\0', '\x01', 'a', '\xff'), maxLength: 3 });
   const elements = fc.array(fc.record({ member: text, value: text, score: fc.double({ noNaN: true }) }), {
     minLength: 1,
@@ -90,5 +90,5 @@ test.serial('Y2: a damaged value is either rejected or the canonical encoding of
       return error instanceof PackedError && edits.length > 0;
     }
   });
-  t.notThrows(() => fc.assert(property, { numRuns: 2000 }));
+  await t.notThrowsAsync(() => fc.assert(property, { numRuns: 2000 }));
 });

@@ -18,8 +18,8 @@ test('a seed always produces the same recorded sequence, so that saved seeds sta
   t.deepEqual(draws(new Prng(Number.MAX_SAFE_INTEGER), 4), [182_731_693, 1_903_088_272, 1_586_958_750, 1_240_279_877]);
 });
 
-test('equal seeds give equal sequences, and different seeds different ones, even above 32 bits', (t) => {
-  fc.assert(
+test('equal seeds give equal sequences, and different seeds different ones, even above 32 bits', async (t) => {
+  await fc.assert(
     fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (one, other) => {
       const first = draws(new Prng(one), 8);
       t.deepEqual(draws(new Prng(one), 8), first);
@@ -58,8 +58,8 @@ test('consecutive results of u32() are not correlated', (t) => {
   t.true(chiSquared(pairs) < 255 + 5 * 22.6, String(chiSquared(pairs)));
 });
 
-test('below(n) always returns an integer from 0 to n - 1', (t) => {
-  fc.assert(
+test('below(n) always returns an integer from 0 to n - 1', async (t) => {
+  await fc.assert(
     fc.property(fc.maxSafeNat(), fc.integer({ min: 1, max: 2 ** 32 }), (seed, n) => {
       const drawn = new Prng(seed).below(n);
       return Number.isInteger(drawn) && drawn >= 0 && drawn < n;

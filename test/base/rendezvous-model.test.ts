@@ -15,15 +15,15 @@ function orders(all: readonly string[]): string[][] {
   );
 }
 
-test('the ranking of nodes for a partition does not depend on the order in which they are listed', (t) => {
+test('the ranking of nodes for a partition does not depend on the order in which they are listed', async (t) => {
   const run = fc.property(nodes, fc.integer(), (all, turn) => {
     const at = Math.abs(turn) % all.length;
     t.deepEqual(orders([...all.slice(at), ...all.slice(0, at)].reverse()), orders(all));
   });
-  fc.assert(run, { numRuns: 30 });
+  await fc.assert(run, { numRuns: 30 });
 });
 
-test('removing a node does not change the ranking of the other nodes', (t) => {
+test('removing a node does not change the ranking of the other nodes', async (t) => {
   const run = fc.property(nodes, fc.nat(), (all, which) => {
     const left = all.filter((_, index) => index !== which % all.length);
     const gone = all[which % all.length];
@@ -32,12 +32,12 @@ test('removing a node does not change the ranking of the other nodes', (t) => {
       orders(all).map((order) => order.filter((id) => id !== gone)),
     );
   });
-  fc.assert(run, { numRuns: 30 });
+  await fc.assert(run, { numRuns: 30 });
 });
 
-test('rendezvous scores are always positive', (t) => {
+test('rendezvous scores are always positive', async (t) => {
   const run = fc.property(nodes, fc.nat(16_383), (all, partition) => {
     for (const id of all) t.true(new Rendezvous(id).score(partition) > 0);
   });
-  fc.assert(run, { numRuns: 30 });
+  await fc.assert(run, { numRuns: 30 });
 });

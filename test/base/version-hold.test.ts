@@ -10,9 +10,9 @@ function marked(bytes: Uint8Array, version: number | undefined): string {
   return hexOf(incarnation);
 }
 
-test('an incarnation retains every hold, and its first five random bytes', (t) => {
+test('an incarnation retains every hold, and its first five random bytes', async (t) => {
   const incarnations = fc.uint8Array({ minLength: 8, maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(incarnations, fc.integer({ min: 1, max: 16 }), (bytes, version) => {
       t.is(holdOf(marked(bytes, version)), version);
       t.is(marked(bytes, version).slice(0, 10), hexOf(bytes, 0, 5));

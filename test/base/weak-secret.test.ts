@@ -23,9 +23,9 @@ test('a passphrase of several unrelated words is not reported as weak', (t) => {
   t.false(isWeak('correct horse battery staple'));
 });
 
-test('a random secret is not reported as weak in binary, base64 or hex form', (t) => {
+test('a random secret is not reported as weak in binary, base64 or hex form', async (t) => {
   const bytes = fc.uint8Array({ minLength: 24, maxLength: 24, max: 255 }).filter((drawn) => new Set(drawn).size > 16);
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, (drawn) => {
       t.false(isWeakSecret(drawn));
       t.false(isWeak(Buffer.from(drawn).toString('base64')));

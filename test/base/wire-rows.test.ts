@@ -25,18 +25,18 @@ function pack(rows: readonly Row[], writer: WireRowWriter): Uint8Array {
 
 function unpack(packed: Uint8Array): Row[] {
   const rows: Row[] = [];
-  for (const row = new WireRowReader(packed); row.next(); )
+  for (const row = new WireRowReader(packed); row.next();)
     rows.push({ key: row.key, value: row.value, ttlMs: row.ttlMs, epoch: row.epoch, operation: row.operation });
   return rows;
 }
 
-test('WireRowReader returns the rows that WireRowWriter wrote', (t) => {
+test('WireRowReader returns the rows that WireRowWriter wrote', async (t) => {
   const key = fc.uint8Array({ minLength: 1, maxLength: 300 });
   const ttlMs = fc.integer({ min: 0, max: 2 ** 47 - 1 });
   const rows = fc.array(
     fc.record({ key, value: fc.uint8Array({ maxLength: 300 }), ttlMs, epoch: u32, operation: u32 }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(rows, (all) => {
       const expected = all.map((row) => ({ ...row }));
       t.deepEqual(unpack(pack(all, new WireRowWriter(16))), expected);

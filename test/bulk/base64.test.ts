@@ -13,8 +13,8 @@ function decode(text: string): Uint8Array | null {
   return target.slice(1, bytes + 1);
 }
 
-test('base64 encoding matches Buffer, and decoding returns the original bytes', (t) => {
-  fc.assert(
+test('base64 encoding matches Buffer, and decoding returns the original bytes', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       const target = new Uint8Array(base64Length(bytes.length));
       writeBase64(bytes, 0, bytes.length, target, 0);
@@ -45,9 +45,9 @@ for (const text of [
   });
 }
 
-test('the decoder accepts a string only if it is the canonical base64 encoding of its bytes', (t) => {
+test('the decoder accepts a string only if it is the canonical base64 encoding of its bytes', async (t) => {
   const characters = fc.constantFrom(...'ABCDwxyz0189+/=-\n ');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: characters, maxLength: 12 }), (text) => {
       const bytes = decode(text);
       if (bytes !== null) t.is(Buffer.from(bytes).toString('base64'), text);

@@ -42,9 +42,9 @@ const content = fc.oneof(
 );
 const ttl = fc.oneof(fc.constant(0), fc.integer({ min: 1, max: 2 ** 47 - 1 }));
 
-test('rows with arbitrary bytes survive a round trip through NDJSON', (t) => {
+test('rows with arbitrary bytes survive a round trip through NDJSON', async (t) => {
   const rows = fc.array(fc.record({ key: content.filter((key) => key.length > 0), value: content, ttlMs: ttl }));
-  fc.assert(
+  await fc.assert(
     fc.property(rows, (all) => {
       const writer = new WireRowWriter();
       all.forEach(({ key, value, ttlMs }, index) => {
@@ -69,15 +69,15 @@ test('rows with arbitrary bytes survive a round trip through NDJSON', (t) => {
       t.is(failed, 0);
       t.is(count, all.length);
       t.deepEqual(rowsOf(again), rowsOf(packed));
-      for (const row = new WireRowReader(again); row.next(); ) t.is(slotOf(row), hashSlot(row.key, 0, row.key.length));
+      for (const row = new WireRowReader(again); row.next();) t.is(slotOf(row), hashSlot(row.key, 0, row.key.length));
     }),
     { numRuns: 300 },
   );
 });
 
-test('parseRows accepts JSON with Unicode escapes, extra white space and any field order', (t) => {
+test('parseRows accepts JSON with Unicode escapes, extra white space and any field order', async (t) => {
   const spaces = fc.constantFrom('', ' ', '\t ');
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.string({ unit: 'grapheme', minLength: 1 }),
       fc.string({ unit: 'grapheme' }),
@@ -163,10 +163,10 @@ for (const [line, code, text] of wrong) {
   });
 }
 
-test('parseRows agrees with JSON.parse on whether a randomly mutated line is valid', (t) => {
+test('parseRows agrees with JSON.parse on whether a randomly mutated line is valid', async (t) => {
   const near = fc.string({ unit: fc.constantFrom(...'{}":,\\u0041 key6v'), maxLength: 30 });
   const base = '{"key":"k","value":"v","ttlMs":5}';
-  fc.assert(
+  await fc.assert(
     fc.property(near, fc.nat(base.length), fc.nat(4), (noise, at, cut) => {
       const line = base.slice(0, at) + noise + base.slice(at + cut);
       const { failed, count } = parse(line);

@@ -63,11 +63,11 @@ function mostWithinCaps(candidates: readonly (readonly number[])[], caps: readon
   return Math.max(without, ...withEach);
 }
 
-test("balancePrimaries assigns as many primaries within the nodes' quotas as a brute-force search does", (t) => {
+test("balancePrimaries assigns as many primaries within the nodes' quotas as a brute-force search does", async (t) => {
   const MEMBERS = 4;
   const partition = fc.shuffledSubarray([...Array(MEMBERS).keys()], { minLength: 1, maxLength: 3 });
   const caps = fc.array(fc.nat(3), { minLength: MEMBERS, maxLength: MEMBERS });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(partition, { maxLength: 7 }), caps, (candidates, most) => {
       const primaries = balancePrimaries(candidates, most);
       t.true(primaries.every((primary, i) => candidates[i]?.includes(primary)));

@@ -101,12 +101,12 @@ test('a cluster map survives an encoding round trip and encodes to the same byte
   }
 });
 
-test('every cluster command survives an encoding round trip', (t) => {
-  fc.assert(fc.property(commands, (command) => t.deepEqual(decodeCommand(encodeCommand(command)), command)));
+test('every cluster command survives an encoding round trip', async (t) => {
+  await fc.assert(fc.property(commands, (command) => t.deepEqual(decodeCommand(encodeCommand(command)), command)));
 });
 
-test('applying a random cluster command never throws, and the resulting cluster map survives encoding', (t) => {
-  fc.assert(
+test('applying a random cluster command never throws, and the resulting cluster map survives encoding', async (t) => {
+  await fc.assert(
     fc.property(commands, fc.constantFrom(mapOf(1), busy, lost), (command, clusterMap) => {
       const { clusterMap: next } = applyCommand(clusterMap, command);
       t.deepEqual(decodeMap(encodeMap(next)), next);
@@ -114,12 +114,12 @@ test('applying a random cluster command never throws, and the resulting cluster 
   );
 });
 
-test('decoding arbitrary bytes as a cluster map or command never throws and rejects malformed input', (t) => {
+test('decoding arbitrary bytes as a cluster map or command never throws and rejects malformed input', async (t) => {
   const json = fc.jsonValue({ maxDepth: 4 }).map(bytesOf);
   const begun = fc
     .tuple(fc.constantFrom('join', 'down', 'shrink', 'touch', 'retarget', 'toString'), fc.array(fc.jsonValue()))
     .map(([kind, rest]) => bytesOf([kind, ...rest]));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array(), json, begun), (bytes) => {
       t.is(decodeMap(bytes), null);
       const command = decodeCommand(bytes);

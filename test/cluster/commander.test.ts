@@ -463,11 +463,11 @@ test('the cluster leader runs at most eight transfers of the primary role at a t
   t.true(next.every((requestTransfer) => !done.has(requestTransfer.partition)));
 });
 
-test('the cluster becomes healthy again after random heartbeat losses', (t) => {
+test('the cluster becomes healthy again after random heartbeat losses', async (t) => {
   const moments = fc.array(fc.record({ slots: fc.subarray([1, 2, 3, 4]), ms: fc.integer({ min: 1, max: 900 }) }), {
     maxLength: 40,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(moments, (all) => {
       const post = new Post();
       let clusterMap = mapOf(5, { partitions: 4 });

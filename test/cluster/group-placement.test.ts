@@ -44,8 +44,8 @@ function copied(before: ClusterMap, clusterMap: ClusterMap): number {
 
 const sizes = fc.integer({ min: 1, max: 40 });
 
-test('H24: placement gives each member an equal share of the replicas', (t) => {
-  fc.assert(
+test('H24: placement gives each member an equal share of the replicas', async (t) => {
+  await fc.assert(
     fc.property(
       sizes,
       fc.integer({ min: 1, max: 7 }),
@@ -183,7 +183,7 @@ test('a rebalancing plan skips the partitions that changed after the plan was co
   });
 });
 
-test('H15: replicas span as many zones as possible after bootstrap and each join, even with uneven zones', (t) => {
+test('H15: replicas span as many zones as possible after bootstrap and each join, even with uneven zones', async (t) => {
   const zones = fc.array(fc.constantFrom(...'aaabbcd'), { minLength: 1, maxLength: 7 });
   const options = fc.record({
     replicas: fc.integer({ min: 1, max: 5 }),
@@ -202,7 +202,7 @@ test('H15: replicas span as many zones as possible after bootstrap and each join
     t.is(copied(clusterMap, placed({ ...clusterMap, unplacedSince: 1 })), 0, 'placing again copies nothing');
     return clusterMap;
   };
-  fc.assert(
+  await fc.assert(
     fc.property(zones, zones, options, (first, later, chosen) => {
       const members = first.map((zone, slot) => ({ ...founderOf(slot + 1), zone }));
       let clusterMap = check(mapOf(members.length, { ...chosen, members }));

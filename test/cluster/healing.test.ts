@@ -236,13 +236,13 @@ test('H6: a replacement replica goes to a zone that has no other replica of the 
     t.deepEqual(target.map((slot) => memberIn(nine.clusterMap, slot)?.zone).sort(), ['a', 'b', 'c']);
 });
 
-test('under random member outages, each partition keeps two in-sync replicas and ends up with three', (t) => {
+test('under random member outages, each partition keeps two in-sync replicas and ends up with three', async (t) => {
   const step = fc.record({
     slot: fc.integer({ min: 0, max: 5 }),
     isDown: fc.boolean(),
     ms: fc.integer({ min: 1, max: 90 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
       const six = ward(6);
       for (const { slot, isDown, ms } of steps) {
@@ -296,10 +296,10 @@ test('H6: a replica goes to the second zone even if its only member is flapping 
   }
 });
 
-test('H33: healing does not repeat its commands while no copy finishes, whichever members are down or set aside', (t) => {
+test('H33: healing does not repeat its commands while no copy finishes, whichever members are down or set aside', async (t) => {
   const aside = { aside: { reason: 'disk', roundTripMs: 0, sinceMs: NOW_MS } } as const;
   const member = fc.record({ state: fc.constantFrom('up', 'down', 'aside', 'flapping'), isInSync: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 2, max: 5 }), fc.array(member, { minLength: 5, maxLength: 5 }), (replicas, drawn) => {
       // The member in slot 0 is the primary, and the last one is a spare.
       const target = Array.from({ length: replicas }, (_, slot) => slot);

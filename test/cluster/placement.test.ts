@@ -25,8 +25,8 @@ const memberLists = fc.uniqueArray(fc.string({ maxLength: 24 }), { minLength: 1,
 const partitionCounts = fc.constantFrom(1, 16, 256, 1_024);
 const replicaCounts = fc.integer({ min: 1, max: 5 });
 
-test('each partition is placed on as many distinct members as it has replicas, or on all if there are fewer', (t) => {
-  fc.assert(
+test('each partition is placed on as many distinct members as it has replicas, or on all if there are fewer', async (t) => {
+  await fc.assert(
     fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
       const expected = Math.min(replicas, members.length);
@@ -37,8 +37,8 @@ test('each partition is placed on as many distinct members as it has replicas, o
   );
 });
 
-test('no member gets more than its rounded-up share of the replicas or of the primaries', (t) => {
-  fc.assert(
+test('no member gets more than its rounded-up share of the replicas or of the primaries', async (t) => {
+  await fc.assert(
     fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
       const each = Math.min(replicas, members.length);
@@ -48,11 +48,11 @@ test('no member gets more than its rounded-up share of the replicas or of the pr
   );
 });
 
-test('placement does not depend on the order in which the members are listed', (t) => {
+test('placement does not depend on the order in which the members are listed', async (t) => {
   const shuffled = memberLists.chain((members) =>
     fc.tuple(fc.constant(members), fc.shuffledSubarray(members, { minLength: members.length })),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(shuffled, fc.constantFrom(16, 256), replicaCounts, ([members, others], partitions, replicas) => {
       t.deepEqual(place(others, partitions, replicas), place(members, partitions, replicas));
     }),

@@ -77,7 +77,7 @@ test('the frozen encodings of the command and of the policies in the map do not 
     t.is(decodeMap(Buffer.from(JSON.stringify(items.with(-1, damaged)))), null);
 });
 
-test('commands and the maps that they produce survive encoding', (t) => {
+test('commands and the maps that they produce survive encoding', async (t) => {
   const command = fc.record(
     {
       kind: fc.constant('policy' as const),
@@ -89,7 +89,7 @@ test('commands and the maps that they produce survive encoding', (t) => {
     },
     { requiredKeys: ['kind', 'prefix', 'nowMs'], noNullPrototype: true },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(command), (commands) => {
       for (const one of commands) t.deepEqual(decodeCommand(encodeCommand(one)), one);
       const clusterMap = commands.reduce((map, one) => applyCommand(map, one).clusterMap, EMPTY);

@@ -83,8 +83,8 @@ const layouts = fc.record({
   replicas: fc.integer({ min: 2, max: 4 }),
 });
 
-test('H35: a new cluster moves nothing, and neither does one after a join', (t) => {
-  fc.assert(
+test('H35: a new cluster moves nothing, and neither does one after a join', async (t) => {
+  await fc.assert(
     fc.property(layouts, ({ zones, ...options }) => {
       const founded = zoned(zones, options);
       t.deepEqual(converge(founded).commands, []);
@@ -103,8 +103,8 @@ test('H35: the placement of cluster version 2 moves nothing after an upgrade', (
     }
 });
 
-test('H35: a commander that saw no event balances any placement, and then stops moving replicas', (t) => {
-  fc.assert(
+test('H35: a commander that saw no event balances any placement, and then stops moving replicas', async (t) => {
+  await fc.assert(
     fc.property(layouts, fc.nat(), fc.nat(300), ({ zones, ...options }, slot, count) => {
       const { clusterMap } = converge(takenFrom(zoned(zones, options), slot % zones.length, count));
       t.is(imbalanceOf(clusterMap), null);

@@ -188,11 +188,11 @@ function run(model: Model, steps: readonly Step[], also: () => string | null = (
   }
 }
 
-test('R3, R4, R5, R8, R14, R18, R19: under random faults, every candidate for primary has all committed entries', (t) => {
+test('R3, R4, R5, R8, R14, R18, R19: under random faults, every candidate for primary has all committed entries', async (t) => {
   let committed = 0;
   let primariesChanged = 0;
   let lost = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: NODES }),
       fc.integer({ min: 1, max: 3 }),
@@ -221,8 +221,8 @@ test('R3, R4, R5, R8, R14, R18, R19: under random faults, every candidate for pr
   t.true(lost > 10, `only ${lost} runs lost a partition`);
 });
 
-test('R8: with three replicas and a minimum of two in sync, one restart never loses a partition', (t) => {
-  fc.assert(
+test('R8: with three replicas and a minimum of two in sync, one restart never loses a partition', async (t) => {
+  await fc.assert(
     fc.property(stepsOf(gentle), fc.nat(), fc.nat({ max: 2 }), (steps, at, victim) => {
       const model = new Model(mapOf(3, { partitions: PARTITIONS, min: 2 }), NODES);
       const keeps = (): string | null => {

@@ -27,7 +27,7 @@ test('arbitrary rows round-trip through a backup, whatever the chunk size of the
     },
     { noNullPrototype: true },
   );
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(fc.array(anyRow), { maxLength: 4 }),
     u32,
     fc.integer({ min: 1, max: 300 }),

@@ -2,7 +2,7 @@ import test from 'ava';
 import { RowReader, RowWriter } from '../../src/durable/stored-rows.ts';
 import fc from '../helpers/fast-check.ts';
 
-test('interleaved row writers that reuse one spare buffer never change the pages of each other', (t) => {
+test('interleaved row writers that reuse one spare buffer never change the pages of each other', async (t) => {
   const steps = fc.array(fc.tuple(fc.nat(2), fc.nat(3000), fc.boolean()), { minLength: 40, maxLength: 80 });
   const property = fc.property(steps, (all) => {
     const sides = [0, 1, 2].map(() => ({ writer: new RowWriter(), values: [] as string[] }));
@@ -20,5 +20,5 @@ test('interleaved row writers that reuse one spare buffer never change the pages
       return values.every((value) => read() === value) && !row.next();
     });
   });
-  t.notThrows(() => fc.assert(property, { numRuns: 50 }));
+  await t.notThrowsAsync(() => fc.assert(property, { numRuns: 50 }));
 });

@@ -3,7 +3,7 @@
  * `TEST_SEED` to another integer or to `random`. A failing test prints its seed.
  */
 // biome-ignore lint/style/noRestrictedImports: This module configures fast-check for all other tests.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { SEED } from './seed.ts';
 
 fc.configureGlobal({ seed: SEED });

@@ -42,7 +42,7 @@ export function install(files: readonly string[]): string {
 
 /** Adds the libraries of the adapters, and their types, to an installation. */
 export function addAdapterLibraries(app: string): void {
-  linkPackages(app, ['express', 'express-rate-limit', 'express-session', 'keyv', 'keyv6', 'unstorage', 'zod']);
+  linkPackages(app, ['express', 'express-rate-limit', 'express-session', 'keyv', 'keyv5', 'unstorage', 'zod']);
   linkPackages(app, ['@types/express', '@types/express-session']);
 }
 

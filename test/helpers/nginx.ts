@@ -6,7 +6,6 @@ import { once } from 'node:events';
 import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { ExecutionContext } from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { until } from '../../tools/until.ts';
 
@@ -30,7 +29,10 @@ type Edit = readonly [pattern: string | RegExp, replacement: string];
 const TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
 
 /** Resolves when nginx listens. It is stopped when the test ends. */
-export async function startNginx(t: Pick<ExecutionContext, 'teardown'>, options: NginxOptions): Promise<Nginx> {
+export async function startNginx(
+  t: { teardown(stop: () => Promise<void>): void },
+  options: NginxOptions,
+): Promise<Nginx> {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-nginx-'));
   chmodSync(folder, 0o755);
   const address = `127.0.0.1:${await reservePort()}`;

@@ -24,7 +24,7 @@ export class RawClient {
 
   private constructor(socket: Socket) {
     this.socket = socket;
-    socket.on('data', (chunk) => this.#received(chunk));
+    socket.on('data', (chunk: Buffer) => this.#received(chunk));
     socket.on('error', () => undefined); // a reset is one way to be closed
     this.closed = new Promise((resolve) => {
       socket.on('close', () => {

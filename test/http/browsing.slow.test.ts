@@ -38,7 +38,7 @@ const bytesOf = (latin1: string): Buffer => Buffer.from(latin1, 'latin1');
 /** Follows the links of a listing. Returns each row as `key NAME` or `prefix NAME`, with one character per byte. */
 async function listAll(ask: Ask, query: string): Promise<string[]> {
   const rows: Row[] = [];
-  for (let next: string | undefined = `?${query}`; next !== undefined; ) {
+  for (let next: string | undefined = `?${query}`; next !== undefined;) {
     const { status, text, json, headers } = await ask(`GET /kv${next}`);
     if (status !== 200) throw new Error(text);
     rows.push(...json);
@@ -65,7 +65,7 @@ test('a key listing with ?delimiter groups keys into the correct folders, for ra
     flags: fc.subarray(['reverse', 'details', 'local']),
   });
   let run = 0;
-  const property = fc.asyncProperty(cases, async ({ names, start, delimiters, limit, flags }) => {
+  const property = fc.property(cases, async ({ names, start, delimiters, limit, flags }) => {
     run += 1;
     const keys = names.map((one) => `${run}/${one}`).sort();
     await Promise.all(keys.map((key) => client.put(bytesOf(key), 'v')));

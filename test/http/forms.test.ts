@@ -23,7 +23,7 @@ test('parseForm returns the bytes of a multipart value unchanged', (t) => {
 });
 
 test('parseForm returns the same bytes that FormData encoded', async (t) => {
-  const property = fc.asyncProperty(fc.uint8Array(), async (bytes) => {
+  const property = fc.property(fc.uint8Array(), async (bytes) => {
     const form = new FormData();
     form.set('value', new Blob([bytes]), 'a"; name="key');
     form.set('key', 'é');

@@ -132,7 +132,7 @@ test('a paged listing returns every key once and in order, and a prefix DELETE r
   await Promise.all([...keys, 'list', 'lists/1'].map((key) => client.put(key, 'v'.repeat(10_000))));
   for (const first of ['?limit=100', '?limit=100&local', '?values']) {
     const pages = [];
-    for (let query: string | undefined = first; query !== undefined; ) {
+    for (let query: string | undefined = first; query !== undefined;) {
       const { json, headers } = await ask(`GET /kv/list/${query}`);
       pages.push(json);
       query = /<(.*)>/.exec(`${headers.link}`)?.[1];
@@ -168,7 +168,7 @@ test('a key listing that also requests values (?values) still lists every key wh
   t.is((await ask('GET /kv/blobs/?values')).json.length, 5);
 });
 
-test('FirstKeys, which collects one page of a key listing, returns the N smallest keys in sorted order', (t) => {
+test('FirstKeys, which collects one page of a key listing, returns the N smallest keys in sorted order', async (t) => {
   const keys = fc.uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 2 }), { selector: String, size: 'medium' });
   const property = fc.property(keys, fc.integer({ min: 1, max: 9 }), (all, limit) => {
     const found = new FirstKeys(limit, undefined);
@@ -176,7 +176,7 @@ test('FirstKeys, which collects one page of a key listing, returns the N smalles
     const sorted = all.map((key) => Buffer.from(key)).sort(Buffer.compare);
     t.deepEqual(found.page(), { keys: sorted.slice(0, limit), hasMore: all.length > limit });
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
 test('DELETE /kv/ deletes all keys only if the request has ?all', async (t) => {

@@ -13,8 +13,8 @@ function mistake(text: string): string {
   }
 }
 
-test('JsonDocument parses any valid document to the same value as JSON.parse', (t) => {
-  fc.assert(
+test('JsonDocument parses any valid document to the same value as JSON.parse', async (t) => {
+  await fc.assert(
     fc.property(fc.json(), fc.constantFrom(0, 1, 2), (text, indent) => {
       const pretty = JSON.stringify(JSON.parse(text), null, indent);
       t.deepEqual(new JsonDocument(pretty).value, JSON.parse(pretty));
@@ -27,8 +27,8 @@ const damaged = fc
   .tuple(fc.json({ maxDepth: 2 }), fc.nat(), fc.constantFrom('', '"', '\\', ',', '}', ']', '0', 'x', '\n', '-', '.'))
   .map(([text, at, sign]) => `${text.slice(0, at % text.length)}${sign}${text.slice((at % text.length) + 1)}`);
 
-test('JsonDocument and JSON.parse reject the same corrupted documents, apart from duplicate properties', (t) => {
-  fc.assert(
+test('JsonDocument and JSON.parse reject the same corrupted documents, apart from duplicate properties', async (t) => {
+  await fc.assert(
     fc.property(damaged, (text) => {
       let accepted = true;
       try {

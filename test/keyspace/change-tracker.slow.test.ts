@@ -66,7 +66,7 @@ class Subject {
   }
 }
 
-test('S1, S3: copying only the keys that the change tracker reports keeps a copy of a table identical to the original, despite concurrent writes', (t) => {
+test('S1, S3: copying only the keys that the change tracker reports keeps a copy of a table identical to the original, despite concurrent writes', async (t) => {
   const rounds = fc.array(fc.tuple(changes, changes, fc.boolean()), { minLength: 2, maxLength: 4 });
   const property = fc.property(rounds, (all) => {
     const subject = new Subject();
@@ -91,7 +91,7 @@ test('S1, S3: copying only the keys that the change tracker reports keeps a copy
         subject.apply(meanwhile.slice(at, at + 15));
         const page = batch.next();
         if (page === null) return false;
-        for (const row = new RowReader(page.rows); row.next(); ) {
+        for (const row = new RowReader(page.rows); row.next();) {
           const name = `${Buffer.from(page.rows.subarray(row.keyStart, row.keyEnd))}`;
           if (row.isRemoval) copy.delete(name);
           else copy.set(name, [row.end - row.keyEnd, row.operation, row.deadlineMs]);
@@ -104,7 +104,7 @@ test('S1, S3: copying only the keys that the change tracker reports keeps a copy
     }
     return true;
   });
-  t.notThrows(() => fc.assert(property, { seed: 18, numRuns: 100 }));
+  await t.notThrowsAsync(() => fc.assert(property, { seed: 18, numRuns: 100 }));
 });
 
 test('S4: a key that is written 1,000 times is recorded as one change', (t) => {
@@ -147,7 +147,7 @@ test('S11: the change tracker still reports a deleted key as changed after it ha
   t.true(subject.notes.bytes < bytes / 2);
 });
 
-test('S37: a change tracker reports the same changed keys after it is saved and restored', (t) => {
+test('S37: a change tracker reports the same changed keys after it is saved and restored', async (t) => {
   const keys = Array.from({ length: 41 }, (_, key) => key);
   const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
   const property = fc.property(small, fc.array(small, { minLength: 2, maxLength: 4 }), (stored, rounds) => {
@@ -166,7 +166,7 @@ test('S37: a change tracker reports the same changed keys after it is saved and 
       return isSame;
     });
   });
-  t.notThrows(() => fc.assert(property, { numRuns: 50 }));
+  await t.notThrowsAsync(() => fc.assert(property, { numRuns: 50 }));
 });
 
 function isPrefixChanged({ notes, table }: Subject, position: number, prefix: string): boolean {
@@ -179,7 +179,7 @@ function putAndRemove({ notes, table }: Subject, name: string, lifetime = 0): vo
   table.remove(table.put(key, 0, key.length, key, 0, 0, 1, notes.position, lifetime));
 }
 
-test('S11: when few keys have changed, the change tracker reports a prefix as changed if and only if a key with that prefix has changed', (t) => {
+test('S11: when few keys have changed, the change tracker reports a prefix as changed if and only if a key with that prefix has changed', async (t) => {
   const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
   const rounds = fc.array(fc.tuple(small, fc.constantFrom('nothing', 'drop names', 'restart')), { maxLength: 4 });
   const property = fc.property(small, rounds, (stored, all) => {
@@ -197,7 +197,7 @@ test('S11: when few keys have changed, the change tracker reports a prefix as ch
       );
     });
   });
-  t.notThrows(() => fc.assert(property, { numRuns: 100 }));
+  await t.notThrowsAsync(() => fc.assert(property, { numRuns: 100 }));
 });
 
 test("S11: after 20,000 keys are deleted, the change tracker's summary of the affected key prefixes takes less than 64 KiB", (t) => {
@@ -278,7 +278,7 @@ for (const isKnown of [false, true]) {
     const operations: number[] = [];
     for (let page: Page | undefined; !page?.isLast; notes.forget(count)) {
       page = batch.next() as Page;
-      for (const row = new RowReader(page.rows); row.next(); ) operations.push(row.deadlineMs ? -1 : row.operation);
+      for (const row = new RowReader(page.rows); row.next();) operations.push(row.deadlineMs ? -1 : row.operation);
     }
     const first = isKnown ? stored : stored + 1;
     t.is(operations.length, count + 1 - first);
@@ -339,9 +339,9 @@ test('S3: a batch has exactly the removals after its position when they fill sev
     batch.add({ partition: 0, to: { epoch: 1, operation: 1 } } as BatchPart, table, stored);
     notes.forget(stored);
     const removed: number[] = [];
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       const page = batch.next() as Page;
-      for (const rows = new RowReader(page.rows); rows.next(); )
+      for (const rows = new RowReader(page.rows); rows.next();)
         removed.push(Buffer.from(page.rows.subarray(rows.keyStart, rows.keyEnd)).readInt32BE());
       isLast = page.isLast;
     }

@@ -52,7 +52,7 @@ test('changing one entry changes both 32-bit halves of the digest', (t) => {
   t.not(one & 0xffff_ffffn, other & 0xffff_ffffn);
 });
 
-test('the digest does not depend on insertion order or on overwritten and removed entries', (t) => {
+test('the digest does not depend on insertion order or on overwritten and removed entries', async (t) => {
   const entry = fc.tuple(
     fc.string({ minLength: 1, maxLength: 4 }),
     fc.string(),
@@ -61,7 +61,7 @@ test('the digest does not depend on insertion order or on overwritten and remove
     fc.integer({ min: 0, max: 2 ** 41 }),
   );
   const entries = fc.uniqueArray(entry, { selector: ([key]) => key, maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(entries, fc.nat(), (list: Entry[], turn) => {
       const split = list.length === 0 ? 0 : turn % list.length;
       const turned = [...list.slice(split), ...list.slice(0, split)];

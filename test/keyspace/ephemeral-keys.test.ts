@@ -34,7 +34,7 @@ function persistentOf(model: Map<number, number>): Map<number, number> {
   return new Map([...model].filter(([, lifetime]) => lifetime !== EPHEMERAL));
 }
 
-test('a key is ephemeral if and only if its most recent put was ephemeral', (t) => {
+test('a key is ephemeral if and only if its most recent put was ephemeral', async (t) => {
   const property = fc.property(changes, (all) => {
     const { table, model } = new Subject().apply(all);
     for (const [name, lifetime] of model) {
@@ -51,10 +51,10 @@ test('a key is ephemeral if and only if its most recent put was ephemeral', (t) 
     table.clear();
     t.is(table.ephemeralCount, 0);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('a snapshot treats a key as ephemeral only if it was ephemeral when the snapshot was taken', (t) => {
+test('a snapshot treats a key as ephemeral only if it was ephemeral when the snapshot was taken', async (t) => {
   const property = fc.property(changes, changes, fc.boolean(), (before, after, omits) => {
     const subject = new Subject().apply(before);
     const expected = omits ? persistentOf(subject.model) : new Map(subject.model);
@@ -72,7 +72,7 @@ test('a snapshot treats a key as ephemeral only if it was ephemeral when the sna
     while (snapshot.state === SnapshotState.open) snapshot.page(sink);
     t.deepEqual(found.sort(), [...expected].sort());
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("a table's content digest differs depending on whether a key is ephemeral or persistent", (t) => {

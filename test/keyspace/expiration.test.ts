@@ -92,13 +92,13 @@ test('clear removes all deadlines and frees their memory', (t) => {
   t.is(expiration.bytes, 0);
 });
 
-test('the expiry index agrees with a Map after random deadline changes', (t) => {
+test('the expiry index agrees with a Map after random deadline changes', async (t) => {
   const change = fc.record({
     slot: fc.integer({ min: 0, max: 20 }),
     deadlineMs: fc.integer({ min: 0, max: 50 }),
     nowMs: fc.integer({ min: 0, max: 60 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 300, size: 'max' }), (changes) => {
       const expiration = new Expiration();
       const model = new Map<number, number>();

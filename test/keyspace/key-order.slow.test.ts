@@ -108,19 +108,19 @@ function exercise(seed: number, createKey: (random: Prng) => string, keysPerStep
 }
 
 for (const [name, createKey] of Object.entries(SHAPES)) {
-  test(`the ordered key index agrees with a sorted array after random inserts and removals: ${name}`, (t) => {
+  test(`the ordered key index agrees with a sorted array after random inserts and removals: ${name}`, async (t) => {
     const property = fc.property(fc.nat(), fc.constantFrom(100, 1000, 8000), (seed, keys) =>
       exercise(seed, createKey, keys),
     );
-    t.notThrows(() => fc.assert(property, { seed: 1, numRuns: 4 }));
+    await t.notThrowsAsync(() => fc.assert(property, { seed: 1, numRuns: 4 }));
   });
 }
 
-test('the ordered key index correctly sorts keys of up to 65,535 bytes that differ only at the end', (t) => {
+test('the ordered key index correctly sorts keys of up to 65,535 bytes that differ only at the end', async (t) => {
   const lengths = [1, 16_380, KEY_BYTES_MAX - 4, KEY_BYTES_MAX - 4];
   const createKey = (random: Prng): string => 'k'.repeat(lengths[random.below(4)] ?? 0) + textOf(random, '\0jkl', 4);
   const property = fc.property(fc.nat(), (seed) => exercise(seed, createKey, 200));
-  t.notThrows(() => fc.assert(property, { seed: 1, numRuns: 1 }));
+  await t.notThrowsAsync(() => fc.assert(property, { seed: 1, numRuns: 1 }));
 });
 
 const NUMBERED = Array.from({ length: 12_000 }, (_, number) => `key:${String(number).padStart(12, '0')}`);

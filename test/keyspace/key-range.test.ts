@@ -24,7 +24,7 @@ function keyIn(keys: KeyTable, slot: number): string {
   return key.toString('latin1');
 }
 
-test('a range scan over several tables returns the matching keys in sorted order', (t) => {
+test('a range scan over several tables returns the matching keys in sorted order', async (t) => {
   const range = new KeyRange();
   const merge = new RangeMerge();
   const allKeys = fc.uniqueArray(text(1), { maxLength: 200, size: 'max' });
@@ -52,5 +52,5 @@ test('a range scan over several tables returns the matching keys in sorted order
     t.is(range.count(tables[0] as KeyTable, length), length);
     if (length > 0) t.is(range.count(tables[0] as KeyTable, length - 1), -1);
   });
-  fc.assert(property, { seed: 1, numRuns: 400 });
+  await fc.assert(property, { seed: 1, numRuns: 400 });
 });

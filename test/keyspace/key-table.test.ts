@@ -117,8 +117,8 @@ function checkWhole(model: Model): void {
     throw new Error('wrong earliest');
 }
 
-test('KeyTable agrees with a Map after thousands of random puts, removals and expirations', (t) => {
-  fc.assert(
+test('KeyTable agrees with a Map after thousands of random puts, removals and expirations', async (t) => {
+  await fc.assert(
     fc.property(fc.array(command, { minLength: 100, maxLength: 300, size: 'max' }), (commands) => {
       const model = new Model();
       const { table } = model;
@@ -265,9 +265,9 @@ test('a new key does not inherit the expiry time of a removed key whose storage 
   t.is(table.earliestDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 
-test('adding a key uses no more memory than bytesNeeded predicts, and removing it frees memory', (t) => {
+test('adding a key uses no more memory than bytesNeeded predicts, and removing it frees memory', async (t) => {
   const size = fc.record({ length: anyLength, count: fc.integer({ min: 1, max: 40 }), deadlines: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(size, ({ length, count, deadlines }) => {
       const table = new KeyTable(new Arena());
       let allowed = table.bytes + bytesNeeded(1, 0) + 512; // This allows for the initial arrays and the first leaf of the index.

@@ -96,7 +96,7 @@ function exportPage(snapshot: TableSnapshot, expected: Map<number, Entry>, count
   });
 }
 
-test('a growing table agrees with a Map while keys are deleted, renewed, expired, evicted and exported', (t) => {
+test('a growing table agrees with a Map while keys are deleted, renewed, expired, evicted and exported', async (t) => {
   const change = fc.tuple(fc.constantFrom('delete', 'overwrite', 'renew'), fc.nat(1_000_000), fc.nat(200));
   const round = fc.tuple(fc.array(change, { minLength: 200, maxLength: 300 }), fc.nat(8000));
   const run = fc.property(fc.integer(), fc.array(round, { minLength: 12, maxLength: 12 }), (low, rounds) => {
@@ -115,7 +115,7 @@ test('a growing table agrees with a Map while keys are deleted, renewed, expired
     t.is(expected.size, 0);
     for (let id = 0; id < model.ids; id++) model.check(id);
   });
-  fc.assert(run, { numRuns: 3, endOnFailure: true });
+  await fc.assert(run, { numRuns: 3, endOnFailure: true });
 });
 
 test('an index counts each segment before it allocates it, so an insertion adds only the announced bytes', (t) => {

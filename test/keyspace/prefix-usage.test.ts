@@ -13,8 +13,8 @@ const step = fc.record({
   deadlineMs: fc.constantFrom(0, 5, EPHEMERAL),
 });
 
-test('counts that are built while the keys change equal a recount, and clear() takes them out of the totals', (t) => {
-  fc.assert(
+test('counts that are built while the keys change equal a recount, and clear() takes them out of the totals', async (t) => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 120, size: 'max' }), fc.nat(60), (steps, attachAt) => {
       const keys = new KeyTable(new Arena());
       const totals = { used: new Float64Array(2), evictable: new Float64Array(2) };

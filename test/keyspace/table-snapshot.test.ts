@@ -119,8 +119,8 @@ function apply(subject: Subject, one: typeof change extends fc.Arbitrary<infer T
   }
 }
 
-test('a snapshot read in pages returns each key once with its original value, despite writes between pages', (t) => {
-  fc.assert(
+test('a snapshot read in pages returns each key once with its original value, despite writes between pages', async (t) => {
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), fc.array(step, { maxLength: 150 }), (before, steps) => {
       const subject = new Subject();
       for (const one of before) apply(subject, one);
@@ -148,7 +148,7 @@ test('a snapshot read in pages returns each key once with its original value, de
   );
 });
 
-test('a snapshot of a key range returns each key of the range once, despite changes between pages', (t) => {
+test('a snapshot of a key range returns each key of the range once, despite changes between pages', async (t) => {
   const bounds = fc.constantFrom(['', ''], ['f', 't'], ['l', 'm']);
   const steps = fc.array(step, { maxLength: 150 });
   const property = fc.property(
@@ -174,7 +174,7 @@ test('a snapshot of a key range returns each key of the range once, despite chan
       t.deepEqual(sorted(collector.entries), sorted(new Map(expected)));
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  await fc.assert(property, { seed: 1, numRuns: 300 });
 });
 
 test('a snapshot of a key prefix returns only the keys with that prefix, in byte order', (t) => {

@@ -299,8 +299,8 @@ const someLocks = fc.array(someLock, { maxLength: 5 }).map((drawn) => {
   });
 });
 
-test('for random locks, the search finds only real deadlocks and resolves all of them', (t) => {
-  fc.assert(
+test('for random locks, the search finds only real deadlocks and resolves all of them', async (t) => {
+  await fc.assert(
     fc.property(someLocks, (locks) => {
       const found = deadlocksIn(locks, AFTER_MS);
       const ended = new Set<ReportedWait>();
@@ -323,8 +323,8 @@ test('for random locks, the search finds only real deadlocks and resolves all of
   );
 });
 
-test('a deadlock is reported only if it appears in two successive snapshots of the locks', (t) => {
-  fc.assert(
+test('a deadlock is reported only if it appears in two successive snapshots of the locks', async (t) => {
+  await fc.assert(
     fc.property(someLocks, fc.func(fc.boolean()), (locks, stays) => {
       const second = locks.map((one) => ({
         ...one,

@@ -49,7 +49,7 @@ test('insert places an item before a given item, or at the end', (t) => {
   t.deepEqual(itemsOf(chains, 2), [1, 7]);
 });
 
-test('LinkedLists agrees with arrays after random appends and removals', (t) => {
+test('LinkedLists agrees with arrays after random appends and removals', async (t) => {
   const move = fc.record({ item: fc.nat(40), list: fc.nat(20) });
   const run = fc.property(fc.array(move, { maxLength: 200 }), (moves) => {
     const chains = new LinkedLists();
@@ -72,5 +72,5 @@ test('LinkedLists agrees with arrays after random appends and removals', (t) => 
     }
     for (const [list, items] of model) t.deepEqual(itemsOf(chains, list), items);
   });
-  fc.assert(run);
+  await fc.assert(run);
 });

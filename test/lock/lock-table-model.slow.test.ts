@@ -83,7 +83,7 @@ interface Runs {
 }
 
 /** Compares the table with the model, and returns how often each action and each rare event occurred. */
-function compare({ keys, modes, numRuns }: Runs): Map<string, number> {
+async function compare({ keys, modes, numRuns }: Runs): Promise<Map<string, number>> {
   const done = new Map<string, number>();
   const commands = fc.array(command(keys, modes), { minLength: 10, maxLength: 80, size: 'max' });
   const property = fc.property(commands, (chosen) => {
@@ -95,39 +95,43 @@ function compare({ keys, modes, numRuns }: Runs): Map<string, number> {
     assert.equal(locks.table.size + locks.table.waiting, 0, 'nothing is left');
     for (const [what, count] of locks.seen) done.set(what, (done.get(what) ?? 0) + count);
   });
-  fc.assert(property, { numRuns });
+  await fc.assert(property, { numRuns });
   return done;
 }
 
-test('L1, L2, L5, L7, L9, L13: the lock table matches a reference model in all modes on several keys', (t) => {
-  const done = compare({ keys: 3, modes: ALL, numRuns: 200 });
+test('L1, L2, L5, L7, L9, L13: the lock table matches a reference model in all modes on several keys', async (t) => {
+  const done = await compare({ keys: 3, modes: ALL, numRuns: 200 });
   for (const act of Object.keys(acts)) t.true((done.get(act) ?? 0) > 10, `${act}: ${done.get(act)}`);
 });
 
-test('L1, L2, L5, L7, L9, L13: the lock table matches a reference model in all modes on one key', (t) => {
-  const done = compare({ keys: 1, modes: ALL, numRuns: 300 });
+test('L1, L2, L5, L7, L9, L13: the lock table matches a reference model in all modes on one key', async (t) => {
+  const done = await compare({ keys: 1, modes: ALL, numRuns: 300 });
   const rare = ['sideways', 'in line', 'that waits', 'that is undone', 'that is not undone'];
   for (const what of [...rare.map((word) => `a conversion ${word}`), 'a deadlock'])
     t.true((done.get(what) ?? 0) > 10, `${what}: ${done.get(what)}`);
 });
 
-test('L5, L7: the lock table matches a reference model for readers and writers', (t) => {
-  compare({ keys: 1, modes: [protectedRead, protectedRead, protectedRead, exclusive], numRuns: 150 });
+test('L5, L7: the lock table matches a reference model for readers and writers', async (t) => {
+  await compare({ keys: 1, modes: [protectedRead, protectedRead, protectedRead, exclusive], numRuns: 150 });
   t.pass();
 });
 
-test("L5, L7: the lock table matches a reference model when placeholder locks (mode 'null') are upgraded", (t) => {
-  const done = compare({ keys: 1, modes: [LockMode.null, LockMode.null, protectedRead, exclusive], numRuns: 250 });
+test("L5, L7: the lock table matches a reference model when placeholder locks (mode 'null') are upgraded", async (t) => {
+  const done = await compare({
+    keys: 1,
+    modes: [LockMode.null, LockMode.null, protectedRead, exclusive],
+    numRuns: 250,
+  });
   t.true((done.get('a conversion in line') ?? 0) > 200, `${done.get('a conversion in line')}`);
 });
 
-test("L7: the lock table matches a reference model for the modes 'concurrent write' and 'protected read'", (t) => {
-  compare({ keys: 1, modes: [concurrentRead, concurrentWrite, protectedRead, protectedWrite], numRuns: 250 });
+test("L7: the lock table matches a reference model for the modes 'concurrent write' and 'protected read'", async (t) => {
+  await compare({ keys: 1, modes: [concurrentRead, concurrentWrite, protectedRead, protectedWrite], numRuns: 250 });
   t.pass();
 });
 
-test('L1, L6: the lock table matches a reference model for exclusive locks', (t) => {
-  compare({ keys: 2, modes: [exclusive], numRuns: 80 });
+test('L1, L6: the lock table matches a reference model for exclusive locks', async (t) => {
+  await compare({ keys: 2, modes: [exclusive], numRuns: 80 });
   t.pass();
 });
 

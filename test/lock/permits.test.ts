@@ -237,9 +237,9 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   steps(1, fc.constant(0), (model) => model.failOver()),
 );
 
-test('C24: a semaphore grants permits in FIFO order and within its limit, for random requests', (t) => {
+test('C24: a semaphore grants permits in FIFO order and within its limit, for random requests', async (t) => {
   const seen = new Set<string>();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (history) => {
       const model = new CheckedPermits(seen);
       for (const take of history) take(model);

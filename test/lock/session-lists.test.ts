@@ -50,7 +50,7 @@ test('a session with few lock requests allocates no lookup index', (t) => {
   t.is(counted.chains.bytes, 0);
 });
 
-test("finding a session's requests by sequence number agrees with a search of a plain array", (t) => {
+test("finding a session's requests by sequence number agrees with a search of a plain array", async (t) => {
   const SESSIONS = 2;
   const step = fc.record({
     act: fc.constantFrom('append', 'append', 'append', 'remove', 'renumber'),
@@ -93,6 +93,6 @@ test("finding a session's requests by sequence number agrees with a search of a 
       if (chains.indexOf(session) !== null) indexed += 1;
     }
   });
-  fc.assert(run, { numRuns: 100 });
+  await fc.assert(run, { numRuns: 100 });
   t.true(indexed > 50, `${indexed}`);
 });

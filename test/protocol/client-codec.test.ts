@@ -16,8 +16,8 @@ function revision(epoch: number, operation: number): bigint {
   return (BigInt(epoch) << 32n) | BigInt(operation >>> 0);
 }
 
-test('a get request (GETK) is encoded as docs/internals/protocol.md specifies', (t) => {
-  fc.assert(
+test('a get request (GETK) is encoded as docs/internals/protocol.md specifies', async (t) => {
+  await fc.assert(
     fc.property(u32, u32, anyKey, fc.constantFrom(0, 16, 32, 48), (messageId, timeLeftMs, key, flags) => {
       const { length } = key;
       const frame = encoded((writer) => codec.writeGet(writer, op.GETK, messageId, timeLeftMs, flags, key, length));
@@ -39,8 +39,8 @@ test('writeGet encodes only the given length of a reused key buffer', (t) => {
   t.deepEqual(Buffer.from(frame), bodies.frame('GETK', 1, bodies.getk('key', 5)));
 });
 
-test('write replies (DONE) and lock grants (LKDK) survive an encode/decode round trip', (t) => {
-  fc.assert(
+test('write replies (DONE) and lock grants (LKDK) survive an encode/decode round trip', async (t) => {
+  await fc.assert(
     fc.property(fc.constantFrom(0, 1), u32, u32, (outcome, epoch, operation) => {
       const done = decodeOne(
         encoded((writer) => {
@@ -58,9 +58,9 @@ test('write replies (DONE) and lock grants (LKDK) survive an encode/decode round
   );
 });
 
-test('a FAIL frame preserves every error code and any message text', (t) => {
+test('a FAIL frame preserves every error code and any message text', async (t) => {
   const anyCode = fc.constantFrom(...Object.entries(codes));
-  fc.assert(
+  await fc.assert(
     fc.property(anyCode, fc.string({ unit: 'binary' }), ([code, { wire, retryable, outcome }], text) => {
       const fail = decodeOne(encoded((writer) => codec.writeFail(writer, op.FAIL, 9, wire, text)));
       t.is(fail.messageId, 9);

@@ -54,13 +54,13 @@ type Decode<T> = (bytes: Uint8Array, start: number, end: number) => T | null;
  * Checks that values survive a round trip. Also checks that truncated input and trailing bytes are rejected, unless the
  * encoding ends with a text of any length.
  */
-function checkRoundTrip<T>(
+async function checkRoundTrip<T>(
   t: ExecutionContext,
   values: fc.Arbitrary<T>,
   encode: (fields: codec.Fields, value: T) => void,
   decode: Decode<T>,
   isOpenEnded = false,
-): void {
+): Promise<void> {
   const property = fc.property(values, (value) => {
     const bytes = bytesOf(encode, value);
     const framed = new Uint8Array([9, ...bytes, 9]);
@@ -69,27 +69,27 @@ function checkRoundTrip<T>(
     for (let end = 0; end < bytes.length; end += 1) t.is(decode(bytes, 0, end), null, `cut at ${end}`);
     t.is(decode(framed, 1, bytes.length + 2), null, 'a trailing byte is rejected');
   });
-  fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: 60 });
 }
 
-test('the list of initial cluster members survives a round trip, and is rejected if its length is wrong', (t) => {
-  checkRoundTrip(t, set, codec.encodeBootstrapSet, codec.decodeBootstrapSet);
+test('the list of initial cluster members survives a round trip, and is rejected if its length is wrong', async (t) => {
+  await checkRoundTrip(t, set, codec.encodeBootstrapSet, codec.decodeBootstrapSet);
 });
 
-test('the record of one initial cluster member survives a round trip, and is rejected if its length is wrong', (t) => {
-  checkRoundTrip(t, founder, codec.encodeFounder, codec.decodeFounder);
+test('the record of one initial cluster member survives a round trip, and is rejected if its length is wrong', async (t) => {
+  await checkRoundTrip(t, founder, codec.encodeFounder, codec.decodeFounder);
 });
 
-test('a cluster ID survives a round trip, and is rejected if truncated or followed by extra bytes', (t) => {
-  checkRoundTrip(t, hex, codec.encodeClusterId, codec.decodeClusterId);
+test('a cluster ID survives a round trip, and is rejected if truncated or followed by extra bytes', async (t) => {
+  await checkRoundTrip(t, hex, codec.encodeClusterId, codec.decodeClusterId);
 });
 
-test('a reply to a cluster bootstrap request survives an encode/decode round trip', (t) => {
-  checkRoundTrip(t, answer, codec.encodeBootstrapAnswer, codec.decodeBootstrapAnswer, true);
+test('a reply to a cluster bootstrap request survives an encode/decode round trip', async (t) => {
+  await checkRoundTrip(t, answer, codec.encodeBootstrapAnswer, codec.decodeBootstrapAnswer, true);
 });
 
-test('the control plane decoders never throw on random bytes', (t) => {
-  fc.assert(
+test('the control plane decoders never throw on random bytes', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
       for (const decode of [
         codec.decodeBootstrapSet,

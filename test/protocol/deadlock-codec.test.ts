@@ -95,9 +95,9 @@ test('a lock report for deadlock detection is rejected if it has an unknown lock
   t.is(decodeReport(keys, 0, keys.length), null);
 });
 
-test('the deadlock decoders never throw on randomly corrupted frames', (t) => {
+test('the deadlock decoders never throw on randomly corrupted frames', async (t) => {
   const bodies = [reportBody(), condemnedBody()];
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...bodies),
       fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { maxLength: 6 }),

@@ -59,11 +59,11 @@ for (const [title, frames] of cases) {
   });
 }
 
-test('random frames in random chunks are decoded intact and in order', (t) => {
+test('random frames in random chunks are decoded intact and in order', async (t) => {
   const body = fc.oneof(fc.uint8Array({ maxLength: 40 }), fc.uint8Array({ minLength: 2000, maxLength: 3000 }));
   const anyFrame = fc.tuple(fc.stringMatching(/^[A-Z]{4}$/), fc.integer({ min: 0, max: 2 ** 32 - 1 }), body);
   const cuts = fc.array(fc.integer({ min: 0, max: 12_000 }), { maxLength: 30 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anyFrame, { maxLength: 8 }), cuts, (tuples, offsets) => {
       const frames = tuples.map(([opcode, id, bytes]) => decoded(opcode, id, bytes));
       t.deepEqual(shown(decodeChunks(cutAt(encode(frames), offsets))), shown(frames));

@@ -150,10 +150,10 @@ for (const holds of [false, true]) {
   });
 }
 
-test('frames of random sizes are sent intact and in order under random backpressure', (t) => {
+test('frames of random sizes are sent intact and in order under random backpressure', async (t) => {
   const size = fc.oneof({ weight: 9, arbitrary: fc.nat(200) }, { weight: 1, arbitrary: fc.nat(70_000) });
   const step = fc.record({ size, endTurn: fc.boolean(), holds: fc.boolean(), drain: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const { writer, channel, manual } = bench();
       steps.forEach((one, index) => {

@@ -60,16 +60,16 @@ const anyWelcome: fc.Arbitrary<codec.Welcome> = fc.record({
   maxLeaseMs: u32,
 });
 
-test('a client or node greeting (HELO) survives an encode/decode round trip', (t) => {
-  fc.assert(
+test('a client or node greeting (HELO) survives an encode/decode round trip', async (t) => {
+  await fc.assert(
     fc.property(anyHello, (fields) => {
       t.deepEqual(codec.decodeHello(encodedBody((writer) => codec.encodeHello(writer, fields))), fields);
     }),
   );
 });
 
-test('the login reply (WLCM) and the routing table (TABL) survive an encode/decode round trip', (t) => {
-  fc.assert(
+test('the login reply (WLCM) and the routing table (TABL) survive an encode/decode round trip', async (t) => {
+  await fc.assert(
     fc.property(anyWelcome, (fields) => {
       t.deepEqual(codec.decodeWelcome(encodedBody((writer) => codec.encodeWelcome(writer, fields))), fields);
       t.deepEqual(codec.decodeTable(encodedBody((writer) => codec.encodeTable(writer, fields.table))), fields.table);
@@ -192,8 +192,8 @@ test('a name longer than 255 bytes in a greeting (HELO) is truncated at a charac
   t.is(codec.decodeHello(body).name, 'é'.repeat(127));
 });
 
-test('the login decoders either decode random bytes or throw a KeyvalError', (t) => {
-  fc.assert(
+test('the login decoders either decode random bytes or throw a KeyvalError', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => {
       for (const decode of [codec.decodeHello, codec.decodeWelcome, codec.decodeTable]) {
         try {
@@ -211,8 +211,8 @@ test("the login reply (WLCM) ends with the commander's address and the maximum l
   t.is(Buffer.from(welcomeBody.subarray(-8)).toString('hex'), '03623a3200001388');
 });
 
-test('a greeting (HELO) can carry the fields that let one node relay a client to another node', (t) => {
-  fc.assert(
+test('a greeting (HELO) can carry the fields that let one node relay a client to another node', async (t) => {
+  await fc.assert(
     fc.property(anyHello, text, text, text, (fields, target, onBehalfOf, origin) => {
       const client = { ...fields, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
       const roundTrip = (hello: codec.Hello) =>
@@ -224,8 +224,8 @@ test('a greeting (HELO) can carry the fields that let one node relay a client to
   );
 });
 
-test('a login reply (WLCM) can carry the address of the node that relayed it', (t) => {
-  fc.assert(
+test('a login reply (WLCM) can carry the address of the node that relayed it', async (t) => {
+  await fc.assert(
     fc.property(anyWelcome, (fields) => {
       const relayed = { ...fields, relayedBy: 'r:1' };
       const body = encodedBody((writer) => codec.encodeWelcome(writer, relayed));

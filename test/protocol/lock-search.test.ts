@@ -16,13 +16,13 @@ test('searching the list of locks matches keys and client names by their escaped
   t.false(finds('\\xfe', Uint8Array.of(0xff, 1)));
 });
 
-test('searching the list of locks finds a key by the text that the CLI or the dashboard shows for it', (t) => {
+test('searching the list of locks finds a key by the text that the CLI or the dashboard shows for it', async (t) => {
   const texts = ['a', 'n', 'é', '\\', '\n', '\u0085', '\u200b', '\u{e0041}', '👩\u200d💻'].map((text) =>
     Buffer.from(text),
   );
   const chunk = fc.constantFrom(...texts, Buffer.of(0xff), Buffer.of(0x85));
   const keys = fc.array(chunk, { maxLength: 6 }).map((chunks) => Buffer.concat(chunks));
-  fc.assert(
+  await fc.assert(
     fc.property(keys, (key) => finds(oneLine(key), key) && finds(escapeText(bytesToText(key)), key)),
     { numRuns: 500 },
   );

@@ -10,8 +10,8 @@ const address = fc.option(fc.stringMatching(/^[a-z0-9.]{1,250}:1$/), { nil: null
 const cluster = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
 const datagrams = fc.record({ nonce, cluster, address });
 
-test('a multicast discovery datagram decodes only if the receiver has the same secret as the sender', (t) => {
-  fc.assert(
+test('a multicast discovery datagram decodes only if the receiver has the same secret as the sender', async (t) => {
+  await fc.assert(
     fc.property(datagrams, fc.constantFrom(secret, null), (datagram, key) => {
       const bytes = encodeDatagram(datagram, key, systemCrypto);
       t.deepEqual(decodeDatagram(bytes, key, systemCrypto), datagram);
@@ -27,8 +27,8 @@ test('a trailing line ending in the secret is ignored when a discovery datagram 
   t.not(decodeDatagram(bytes, ofFile, systemCrypto), null);
 });
 
-test('random bytes are not accepted as a discovery datagram', (t) => {
-  fc.assert(
+test('random bytes are not accepted as a discovery datagram', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 600 }), fc.boolean(), (noise, isMarked) => {
       if (isMarked) noise.set(new TextEncoder().encode('KVIAM').subarray(0, noise.length));
       t.is(decodeDatagram(noise, secret, systemCrypto), null);

@@ -17,7 +17,7 @@ test('a patch has the documented layout', (t) => {
   t.deepEqual(argumentOf(6, [{ start: 2, end: 5 }, u8(9)]), Buffer.concat([u48(0), u64(7n), u32(6), u32(4), ...parts]));
 });
 
-test('a patch builds the concatenation of its parts', (t) => {
+test('a patch builds the concatenation of its parts', async (t) => {
   const property = fc.property(edits, ([old, parts]) => {
     const expected = Buffer.concat(parts.map((part) => ('end' in part ? old.subarray(part.start, part.end) : part)));
     const bytes = Buffer.concat([u8(1), argumentOf(old.length, parts), u8(1)]);
@@ -26,10 +26,10 @@ test('a patch builds the concatenation of its parts', (t) => {
     buildPatched(bytes, 1, bytes.length - 1, Buffer.concat([u32(0), old]), 4, built);
     t.deepEqual(built, expected);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('a patch is invalid if it is truncated or padded, or has a range beyond the old value', (t) => {
+test('a patch is invalid if it is truncated or padded, or has a range beyond the old value', async (t) => {
   const property = fc.property(edits, fc.nat(), ([{ length }, parts], excess) => {
     const padded = Buffer.concat([argumentOf(length, [...parts, u8(1)]), u8(0)]);
     const validEnds = [...padded.keys(), padded.length].filter((end) => hasValidParts(padded, 0, end));
@@ -37,5 +37,5 @@ test('a patch is invalid if it is truncated or padded, or has a range beyond the
     const beyond = argumentOf(length, [...parts, { start: length + excess, end: length + excess + 1 }]);
     t.false(hasValidParts(beyond, 0, beyond.length));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

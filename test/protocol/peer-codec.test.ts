@@ -11,8 +11,8 @@ const anyU32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const anyU48 = fc.integer({ min: 0, max: 2 ** 48 - 1 });
 const anyIncarnation = fc.uint8Array({ minLength: 8, maxLength: 8 });
 
-test('sameIncarnation() returns true if a message contains the given 8-byte ID of a node process at the given offset', (t) => {
-  fc.assert(
+test('sameIncarnation() returns true if a message contains the given 8-byte ID of a node process at the given offset', async (t) => {
+  await fc.assert(
     fc.property(anyIncarnation, fc.nat(20), (incarnation, at) => {
       const body = new Uint8Array(40).fill(0xee);
       body.set(incarnation, at);
@@ -32,9 +32,9 @@ test('sameIncarnation() returns false if the IDs of two node processes differ in
   }
 });
 
-test("the codec's offsets locate every field of a log append (APND) record", (t) => {
+test("the codec's offsets locate every field of a log append (APND) record", async (t) => {
   const anyBody = fc.uint8Array({ maxLength: 50 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       anyU16,
       anyU32,
@@ -63,9 +63,9 @@ test("the codec's offsets locate every field of a log append (APND) record", (t)
   );
 });
 
-test("the codec's offsets locate every field of an acknowledgement (ACKN) record", (t) => {
+test("the codec's offsets locate every field of an acknowledgement (ACKN) record", async (t) => {
   const anyAck = fc.tuple(anyU16, fc.nat(255), anyU32, anyU32, anyU32);
-  fc.assert(
+  await fc.assert(
     fc.property(anyAck, ([partition, status, configuration, epoch, operation]) => {
       const numbers = [u32(configuration), u32(epoch), u32(operation)];
       const record = new Uint8Array(Buffer.concat([u16(partition), u8(status), ...numbers]));
@@ -79,8 +79,8 @@ test("the codec's offsets locate every field of an acknowledgement (ACKN) record
   );
 });
 
-test("the codec's offsets locate every field of a heartbeat (BEAT) frame", (t) => {
-  fc.assert(
+test("the codec's offsets locate every field of a heartbeat (BEAT) frame", async (t) => {
+  await fc.assert(
     fc.property(anyIncarnation, fc.nat(255), anyU32, anyU48, anyU48, (incarnation, flags, version, sent, echo) => {
       const body = new Uint8Array(Buffer.concat([incarnation, u8(flags), u32(version), u48(sent), u48(echo)]));
       t.is(body.length, codec.BEAT_BYTES);
@@ -92,8 +92,8 @@ test("the codec's offsets locate every field of a heartbeat (BEAT) frame", (t) =
   );
 });
 
-test("a report that a node's main thread is blocked (STLL) survives a round trip, and is rejected if truncated", (t) => {
-  fc.assert(
+test("a report that a node's main thread is blocked (STLL) survives a round trip, and is rejected if truncated", async (t) => {
+  await fc.assert(
     fc.property(anyIncarnation, anyU48, anyU32, (incarnation, nodeId, stalledMs) => {
       const frame = encoded((writer) => codec.writeStall(writer, { incarnation, nodeId, stalledMs }));
       const { opcode, messageId, body } = decodeOne(frame);

@@ -53,12 +53,12 @@ function encoded(message: Message): Uint8Array {
 for (const [type, body] of Object.entries(bodies) as [RaftMessageType, fc.Arbitrary<object>][]) {
   const message = fc.tuple(fc.record(between), body).map(([head, rest]) => ({ type, ...head, ...rest }) as Message);
 
-  test(`a Raft ${type} message survives an encode/decode round trip`, (t) => {
-    fc.assert(fc.property(message, (one) => t.deepEqual(decodeRaftMessage(type, encoded(one)), one)));
+  test(`a Raft ${type} message survives an encode/decode round trip`, async (t) => {
+    await fc.assert(fc.property(message, (one) => t.deepEqual(decodeRaftMessage(type, encoded(one)), one)));
   });
 
-  test(`a Raft ${type} message is rejected if truncated or followed by an extra byte`, (t) => {
-    fc.assert(
+  test(`a Raft ${type} message is rejected if truncated or followed by an extra byte`, async (t) => {
+    await fc.assert(
       fc.property(message, fc.nat(), (one, at) => {
         const bytes = encoded(one);
         t.throws(() => decodeRaftMessage(type, bytes.slice(0, at % bytes.length)), { code: 'KV_BAD_REQUEST' });
@@ -68,8 +68,8 @@ for (const [type, body] of Object.entries(bodies) as [RaftMessageType, fc.Arbitr
     );
   });
 
-  test(`random bytes either decode as a Raft ${type} message or fail with KV_BAD_REQUEST`, (t) => {
-    fc.assert(
+  test(`random bytes either decode as a Raft ${type} message or fail with KV_BAD_REQUEST`, async (t) => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), (bytes) => {
         try {
           t.deepEqual(encoded(decodeRaftMessage(type, bytes)).length, bytes.length);

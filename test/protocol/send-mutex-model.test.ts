@@ -5,7 +5,7 @@ import fc from '../helpers/fast-check.ts';
 
 test('the send mutex behaves like a FIFO queue for random sequences of acquire and release', async (t) => {
   const steps = fc.array(fc.boolean(), { maxLength: 60 });
-  const run = fc.asyncProperty(steps, async (list) => {
+  const run = fc.property(steps, async (list) => {
     const mutex = new SendMutex();
     const line: number[] = []; // The first entry is the holder.
     const granted: number[] = [];

@@ -12,8 +12,8 @@ const steps = fc.array(fc.record({ afterMs: fc.nat(9), wait: share, cost: share,
   size: 'medium',
 });
 
-test('a token bucket matches an exact reference implementation even if it is serialized after every call', (t) => {
-  fc.assert(
+test('a token bucket matches an exact reference implementation even if it is serialized after every call', async (t) => {
+  await fc.assert(
     fc.property(shapes, steps, ([capacity, refill, periodMs], calls) => {
       const [full, perMs, perToken] = [BigInt(capacity) * BigInt(periodMs), BigInt(refill), BigInt(periodMs)];
       const value = new Uint8Array(BUCKET_BYTES_MAX);
@@ -100,8 +100,8 @@ function reload(bucket: TokenBucket, shape: Shape, elapsedMs = 0): TokenBucket {
   return loaded;
 }
 
-test('a bucket that is read with a larger capacity never has fewer tokens', (t) => {
-  fc.assert(
+test('a bucket that is read with a larger capacity never has fewer tokens', async (t) => {
+  await fc.assert(
     fc.property(shapes, shapes, share, fc.nat(3), fc.nat(9), (shape, other, used, blockMs, elapsedMs) => {
       const bucket = new TokenBucket().reset(...shape);
       bucket.take(Math.max(1, Math.round(shape[0] * used)));
@@ -132,9 +132,9 @@ test('a reader is told exactly when the next token is available, at the higher o
   }
 });
 
-test('a higher rate applies from at most 100 ms after the last write, and the wait that peek reports suffices', (t) => {
+test('a higher rate applies from at most 100 ms after the last write, and the wait that peek reports suffices', async (t) => {
   const rate = fc.tuple(fc.integer({ min: 1, max: 50 }), fc.integer({ min: 1, max: 100_000 }));
-  fc.assert(
+  await fc.assert(
     fc.property(rate, rate, fc.oneof(fc.nat(100), fc.nat(50_000)), (stored, own, elapsedMs) => {
       const bucket = new TokenBucket().reset(20, ...stored);
       bucket.take(20);

@@ -51,8 +51,8 @@ function writeFrame(opcode: number, head: Head, key: Uint8Array, payload: Uint8A
   });
 }
 
-test('a write request is encoded as docs/internals/protocol.md specifies', (t) => {
-  fc.assert(
+test('a write request is encoded as docs/internals/protocol.md specifies', async (t) => {
+  await fc.assert(
     fc.property(opcodesOfWrites, anyHead, anyKey, fc.uint8Array({ maxLength: 300 }), (opcode, head, key, payload) => {
       const expected = bodies.write({
         ...head,
@@ -67,8 +67,8 @@ test('a write request is encoded as docs/internals/protocol.md specifies', (t) =
   );
 });
 
-test("the codec's offsets locate every field of a write request", (t) => {
-  fc.assert(
+test("the codec's offsets locate every field of a write request", async (t) => {
+  await fc.assert(
     fc.property(anyHead, anyKey, fc.uint8Array({ maxLength: 300 }), (head, key, payload) => {
       const { body } = decodeOne(writeFrame(op.PUTK, head, key, payload));
       t.deepEqual(readHead(body), head);
@@ -101,7 +101,7 @@ test('a write request can carry a key of the maximum length', (t) => {
   t.is(body.length, write.WRITE_KEY + KEY_BYTES_MAX);
 });
 
-test('L9: a fencing token and lock key appended to a write request decode correctly whatever bytes precede them', (t) => {
+test('L9: a fencing token and lock key appended to a write request decode correctly whatever bytes precede them', async (t) => {
   const any = fc.property(
     fc.uint8Array({ maxLength: 40 }),
     fc.uint8Array({ maxLength: 300 }),
@@ -118,7 +118,7 @@ test('L9: a fencing token and lock key appended to a write request decode correc
       t.is(read, token);
     },
   );
-  t.notThrows(() => fc.assert(any));
+  await t.notThrowsAsync(() => fc.assert(any));
 });
 
 test('L9: fenceLength() returns -1 if the fencing data of a write is truncated', (t) => {

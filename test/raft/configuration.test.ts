@@ -16,8 +16,8 @@ function configurationAt(index: number, voters: readonly number[]): Entry {
   return { index, term: 1, kind: EntryKind.configuration, data: encodeConfiguration({ voters, learners: [] }) };
 }
 
-test('a configuration survives encoding, and truncated or padded bytes decode to null', (t) => {
-  fc.assert(
+test('a configuration survives encoding, and truncated or padded bytes decode to null', async (t) => {
+  await fc.assert(
     fc.property(ids, ids, fc.nat(), (voters, learners, at) => {
       const bytes = encodeConfiguration({ voters, learners });
       t.deepEqual(decodeConfiguration(bytes), { voters, learners });

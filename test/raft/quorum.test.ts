@@ -10,8 +10,8 @@ test('the majorities of two configurations that differ by one voter always overl
   for (let voters = 1; voters < 20; voters += 1) t.true(majorityOf(voters) + majorityOf(voters + 1) > voters + 1);
 });
 
-test('reachedByMajority returns the largest value that more than half of the voters have reached', (t) => {
-  fc.assert(
+test('reachedByMajority returns the largest value that more than half of the voters have reached', async (t) => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(20), { minLength: 1, maxLength: 9 }), (values) => {
       const voters = values.map((_, place) => place);
       const found = reachedByMajority(voters, (voter) => values[voter] as number);

@@ -98,9 +98,9 @@ test('compaction drops only applied entries, retains the term of the last one an
   t.is(log.baseIndex, 2);
 });
 
-test('the log agrees with a plain array after random merges', (t) => {
+test('the log agrees with a plain array after random merges', async (t) => {
   const piece = fc.record({ from: fc.nat(6), count: fc.nat(4), step: fc.nat(1) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { maxLength: 12 }), (pieces) => {
       const log = logOf([]);
       const model: number[] = [];

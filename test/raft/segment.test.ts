@@ -46,8 +46,8 @@ test('a segment header survives encoding, and any flipped bit or truncation is d
   for (let length = 0; length < bytes.length; length += 1) t.is(decodeSegmentHeader(bytes.slice(0, length)), null);
 });
 
-test('scanRecords reads back a sequence of encoded records', (t) => {
-  fc.assert(
+test('scanRecords reads back a sequence of encoded records', async (t) => {
+  await fc.assert(
     fc.property(fc.array(items, { maxLength: 5 }), fc.uint8Array({ maxLength: 20 }), (list, before) => {
       const bytes = joined(before, ...list.map((one, place) => encodeRecord(place + 1, one)));
       const scanned = scanRecords(bytes, before.length);

@@ -33,9 +33,9 @@ function readSet(pattern: string, byte: string): [number, boolean] {
 const textOf = (units: Iterable<string>, maxLength: number, minLength = 0) =>
   fc.string({ unit: fc.constantFrom(...units), minLength, maxLength, size: 'max' });
 
-test('a glob agrees with a naive matcher, and every match starts with its prefix', (t) => {
+test('a glob agrees with a naive matcher, and every match starts with its prefix', async (t) => {
   const texts = fc.array(textOf('ab-]^\\*\n\xff', 3), { minLength: 20, maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(textOf('ab**?[[]]^-\\\n\xff', 7), texts, (pattern, candidates) => {
       const glob = new Glob(pattern);
       return [...candidates, pattern, glob.prefix].every((text) =>
@@ -47,9 +47,9 @@ test('a glob agrees with a naive matcher, and every match starts with its prefix
   t.pass();
 });
 
-test('a glob with more than 32 wildcards agrees with a naive matcher', (t) => {
+test('a glob with more than 32 wildcards agrees with a naive matcher', async (t) => {
   const part = textOf('aaab?', 84, 20);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.tuple(part, part, part), textOf('ab', 3), fc.nat(), (parts, filler, seed) => {
       const pattern = parts.join('*');
       const match = parts.join(filler).replaceAll('?', 'b');

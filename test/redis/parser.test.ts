@@ -12,17 +12,17 @@ function parse(text: string, cuts: readonly number[] = []): ReturnType<typeof pa
   return parseChunks(offsets.map((start, at) => Buffer.from(text.slice(start, offsets[at + 1]), 'latin1')));
 }
 
-test('the RESP parser returns the commands that were sent, however their bytes are split', (t) => {
-  fc.assert(
+test('the RESP parser returns the commands that were sent, however their bytes are split', async (t) => {
+  await fc.assert(
     fc.property(commandLists, cutLists, (commands, cuts) => {
       t.deepEqual(parse(commands.map(encodeCommand).join(''), cuts), { commands, error: null });
     }),
   );
 });
 
-test('damaged RESP input yields the commands before the damage, and the same result for every split', (t) => {
+test('damaged RESP input yields the commands before the damage, and the same result for every split', async (t) => {
   const damages = fc.record({ at: fc.nat(100), removed: fc.nat(3), added: fc.string({ unit: byte, maxLength: 3 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(commandLists, damages, cutLists, (commands, { at, removed, added }, cuts) => {
       const text = commands.map(encodeCommand).join('');
       const damaged = text.slice(0, at) + added + text.slice(at + removed);
@@ -73,7 +73,7 @@ test('the RESP parser returns arguments of several megabytes intact, however the
   }
 });
 
-test('the parser unquotes inline commands between RESP commands, however their bytes are split', (t) => {
+test('the parser unquotes inline commands between RESP commands, however their bytes are split', async (t) => {
   const quoted = String.raw`"a b" "" x"\x41\xfF\xg\n\"\\" 'it\'s \n"' \n`;
   const text = `\r\n \t\nping\n${encodeCommand(['GET', 'a b'])} ${quoted}\t\xa0 \r\nSET version HTTP/1.1\r\nincomplete`;
   const commands = [
@@ -82,5 +82,5 @@ test('the parser unquotes inline commands between RESP commands, however their b
     ['a b', '', 'xA\xffxg\n"\\', `it's \\n"`, '\\n', '\xa0'],
     ['SET', 'version', 'HTTP/1.1'],
   ];
-  fc.assert(fc.property(cutLists, (cuts) => void t.deepEqual(parse(text, cuts), { commands, error: null })));
+  await fc.assert(fc.property(cutLists, (cuts) => void t.deepEqual(parse(text, cuts), { commands, error: null })));
 });

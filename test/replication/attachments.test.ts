@@ -120,7 +120,7 @@ test('discard() frees the memory of all registered client sessions', (t) => {
   t.is(arena.usedBytes, 0);
 });
 
-test('session lookups agree with a Map after random registrations and removals', (t) => {
+test('session lookups agree with a Map after random registrations and removals', async (t) => {
   const revision = fc.record({ epoch: fc.integer({ min: 1, max: 3 }), operation: fc.integer({ min: 1, max: 12 }) });
   const run = fc.property(fc.array(revision, { maxLength: 80 }), (revisions) => {
     const arena = new Arena();
@@ -155,5 +155,5 @@ test('session lookups agree with a Map after random registrations and removals',
     for (const slot of model.values()) attachments.remove(slot);
     t.is(arena.usedBytes, 0);
   });
-  fc.assert(run);
+  await fc.assert(run);
 });

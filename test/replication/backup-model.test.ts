@@ -109,7 +109,7 @@ const step = fc.oneof(
   },
 );
 
-test("each backup's log converges to the primary's log despite lost messages", (t) => {
+test("each backup's log converges to the primary's log despite lost messages", async (t) => {
   const run = fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
     const world = new World();
     for (const one of steps) {
@@ -133,5 +133,5 @@ test("each backup's log converges to the primary's log despite lost messages", (
     }
     t.is(world.primary.commit, world.log.next);
   });
-  fc.assert(run, { numRuns: 25 });
+  await fc.assert(run, { numRuns: 25 });
 });

@@ -52,7 +52,7 @@ function build(epochs: readonly (readonly [gap: number, entries: number])[]): Su
 const epochs = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 4 })), { maxLength: 6 });
 const name = fc.record({ epoch: fc.nat(20), operation: fc.nat(6) });
 
-test('EpochStarts maps an epoch and entry number to a log position, and finds no position for an entry that is not in the log', (t) => {
+test('EpochStarts maps an epoch and entry number to a log position, and finds no position for an entry that is not in the log', async (t) => {
   const found = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -62,10 +62,10 @@ test('EpochStarts maps an epoch and entry number to a log position, and finds no
     if (operation > 0) t.is(starts.after(epoch, operation, next), list.after(epoch, operation));
     t.is(starts.after(0, operation, next), 0);
   });
-  fc.assert(found);
+  await fc.assert(found);
 });
 
-test('EpochStarts returns the epoch and entry number of the log entry that precedes a given log position', (t) => {
+test('EpochStarts returns the epoch and entry number of the log entry that precedes a given log position', async (t) => {
   const named = fc.property(epochs, (sizes) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -73,20 +73,20 @@ test('EpochStarts returns the epoch and entry number of the log entry that prece
       t.deepEqual(starts.lastBefore(position), list.before(position));
     t.deepEqual({ epoch: starts.lastEpoch, operation: starts.lastOperation(next) }, list.before(next));
   });
-  fc.assert(named);
+  await fc.assert(named);
 });
 
-test('R15: lastNotAbove() returns the last log entry whose epoch and entry number are not above the given ones', (t) => {
+test('R15: lastNotAbove() returns the last log entry whose epoch and entry number are not above the given ones', async (t) => {
   const walked = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     // Operation 0 of an existing epoch would mean the predecessor of its barrier. No replica queries it.
     const expected = list.lastNotAbove(epoch, Math.max(1, operation));
     t.deepEqual(starts.lastNotAbove(epoch, Math.max(1, operation), list.names.length), expected);
   });
-  fc.assert(walked);
+  await fc.assert(walked);
 });
 
-test('R15: backtracking through two divergent logs ends at a position up to which they are identical', (t) => {
+test('R15: backtracking through two divergent logs ends at a position up to which they are identical', async (t) => {
   // The logs share a prefix and then continue in different epochs, because each epoch has only one primary.
   const common = fc.property(epochs, epochs, fc.nat(20), (first, rest, cut) => {
     const one = build(first);
@@ -112,10 +112,10 @@ test('R15: backtracking through two divergent logs ends at a position up to whic
     t.deepEqual(one.list.names.slice(0, position), names.slice(0, position));
     t.true(position <= kept.length);
   });
-  fc.assert(common);
+  await fc.assert(common);
 });
 
-test('truncate() forgets the epochs that start at or after a given log position', (t) => {
+test('truncate() forgets the epochs that start at or after a given log position', async (t) => {
   const cut = fc.property(epochs, fc.nat(30), (sizes, at) => {
     const { starts, list } = build(sizes);
     const position = Math.min(at, list.names.length);
@@ -127,10 +127,10 @@ test('truncate() forgets the epochs that start at or after a given log position'
       true,
     );
   });
-  fc.assert(cut);
+  await fc.assert(cut);
 });
 
-test('after log compaction, EpochStarts still maps the epoch and number of each remaining entry to its log position', (t) => {
+test('after log compaction, EpochStarts still maps the epoch and number of each remaining entry to its log position', async (t) => {
   const forgotten = fc.property(epochs, fc.nat(30), name, (sizes, at, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -148,7 +148,7 @@ test('after log compaction, EpochStarts still maps the epoch and number of each 
       t.true(starts.isForgotten(epoch) || starts.after(epoch, operation, next) > 0);
     }
   });
-  fc.assert(forgotten);
+  await fc.assert(forgotten);
 });
 
 test('reset() replaces the start positions of all epochs with a copy of a given list', (t) => {

@@ -136,7 +136,7 @@ for (const [name, start] of [
   });
 }
 
-test('R22: the results of all unacknowledged requests stay stored, for random requests and acknowledgements', (t) => {
+test('R22: the results of all unacknowledged requests stay stored, for random requests and acknowledgements', async (t) => {
   const start = fc.constantFrom(0, 2 ** 31 - 3000, 2 ** 31 - 3, 2 ** 32 - 3000, 2 ** 32 - 3);
   const steps = fc.array(
     fc.record({ ahead: fc.oneof(fc.nat(20), fc.nat(RECORDS_MAX - 1)), advance: fc.oneof(fc.constant(0), fc.nat(40)) }),
@@ -157,6 +157,6 @@ test('R22: the results of all unacknowledged requests stay stored, for random re
       if (isKept(outcomes, sequence | 0) !== model.has(sequence)) t.fail(`${sequence} at mark ${lowestUnanswered}`);
     }
   });
-  fc.assert(run, { numRuns: 100 });
+  await fc.assert(run, { numRuns: 100 });
   t.pass();
 });

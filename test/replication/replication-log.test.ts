@@ -115,7 +115,7 @@ const command = fc.oneof(
   },
 );
 
-test('the replication log agrees with an array after random appends, drops and truncations', (t) => {
+test('the replication log agrees with an array after random appends, drops and truncations', async (t) => {
   const run = fc.property(fc.array(command, { minLength: 20, maxLength: 120 }), (commands) => {
     const model = new Model();
     for (const { act, body: bytes, count } of commands) {
@@ -130,7 +130,7 @@ test('the replication log agrees with an array after random appends, drops and t
     const used = model.kept().reduce((sum, entry) => sum + ENTRY_HEAD_BYTES + entry.body.length, 0);
     t.is(model.log.usedBytes, used);
   });
-  fc.assert(run, { numRuns: 150 });
+  await fc.assert(run, { numRuns: 150 });
 });
 
 test('the memory of the log stays constant while old entries are dropped as new ones arrive', (t) => {
@@ -234,7 +234,7 @@ test('a log that was long releases its metadata when it is empty, and then grows
   }
 });
 
-test('a log of several segments agrees with an array after random appends, drops and truncations', (t) => {
+test('a log of several segments agrees with an array after random appends, drops and truncations', async (t) => {
   const source = Buffer.alloc(5_000_000, 'a pattern whose period is prime');
   const batch = fc.constantFrom([1, 10], [3, 900_000], [100, 50_000], [1, 4_500_000], [40_000, 4]);
   const share = fc.constantFrom(0, 0, 0, 0.01, 0.5, 1);
@@ -269,7 +269,7 @@ test('a log of several segments agrees with an array after random appends, drops
     log.releaseSpareBytes();
     t.true(log.bytes < 100_000, `${log.bytes} bytes`);
   });
-  fc.assert(run, { numRuns: 10 });
+  await fc.assert(run, { numRuns: 10 });
 });
 
 test('a large log grows without moving its entries, and reuses its buffers while its size is constant', (t) => {
@@ -309,7 +309,7 @@ test('a log that is never empty leaves the reserve and releases its buffers afte
   }
 });
 
-test('the sizes of a log include what its entries build, after random appends, drops and truncations', (t) => {
+test('the sizes of a log include what its entries build, after random appends, drops and truncations', async (t) => {
   const run = fc.property(fc.array(fc.tuple(fc.array(fc.nat(3)), fc.nat(3), fc.nat(3))), (rounds) => {
     const log = new ReplicationLog();
     const built: number[] = [];
@@ -326,5 +326,5 @@ test('the sizes of a log include what its entries build, after random appends, d
       t.is(log.usedBytes, builtFrom(log.first) + (log.next - log.first) * ENTRY_HEAD_BYTES);
     }
   });
-  fc.assert(run);
+  await fc.assert(run);
 });

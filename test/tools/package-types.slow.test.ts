@@ -158,7 +158,7 @@ const adapterProgram = `
 import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
 import { Keyv } from 'keyv';
-import { Keyv as Keyv6 } from 'keyv6';
+import { Keyv as Keyv5 } from 'keyv5';
 import { KeyvalRateLimitStore } from 'keyval/express-rate-limit';
 import { KeyvalSessionStore } from 'keyval/express-session';
 import { KeyvalStore } from 'keyval/keyv';
@@ -166,7 +166,7 @@ import driver from 'keyval/unstorage';
 import { createStorage } from 'unstorage';
 import { client } from './client.cjs';
 
-void [new Keyv(new KeyvalStore(client)), new Keyv6(new KeyvalStore(new URL('keyval://db1'), { prefix: 'a' }))];
+void [new Keyv(new KeyvalStore(client)), new Keyv5(new KeyvalStore(new URL('keyval://db1'), { prefix: 'a' }))];
 session({ secret: 's', store: new KeyvalSessionStore(client, { ttlMs: 1 }) });
 const sessions = new KeyvalSessionStore(client, { userOf: ({ cookie }) => cookie.path });
 void sessions.get('a').then((found) => found?.cookie.path);

@@ -61,6 +61,7 @@ await runTool(
           // The input is copied before the transfer, as in a real node, which must copy it out of a reused receive
           // buffer.
           const sent = input.slice();
+          // @ts-expect-error: Piscina infers the type of the list from the wrong overload of `postMessage`.
           return threads.run({ kind, input: sent }, { transferList: [sent.buffer] });
         }, milliseconds);
         rows.push({ bytes: input.length, here, there });

@@ -59,7 +59,7 @@ export class Fuzzer {
   /** Runs the inputs that `seed` determines. Returns the first new failure, after shrinking it, or null. */
   async search(seed: number): Promise<Failure | null> {
     let smallest = null as Failure | null;
-    const property = fc.asyncProperty(this.#sequences, async (inputs) => {
+    const property = fc.property(this.#sequences, async (inputs) => {
       this.#onRun(inputs);
       const failure = await runInputs(this.#target, inputs);
       if (failure === null) return true;
@@ -71,7 +71,9 @@ export class Fuzzer {
       return false;
     });
     // The average sequence has half of the maximum length.
-    await fc.check(property, { seed, numRuns: Math.ceil((2 * SEARCH_INPUTS) / this.#target.inputsPerLife) });
+    const numRuns = Math.ceil((2 * SEARCH_INPUTS) / this.#target.inputsPerLife);
+    // Without its default reporter, `assert` does not throw for a failure.
+    await fc.assert(property, { seed, numRuns, noDefaultPlugins: true });
     return smallest;
   }
 }

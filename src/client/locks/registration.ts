@@ -150,7 +150,9 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
 
   /** Adds a listener for one of the {@link RegistrationEvents}. */
   override on<E extends keyof RegistrationEvents>(event: E, listener: (...args: RegistrationEvents[E]) => void): this;
-  override on(event: string, listener: (...args: never[]) => void): this {
+  /** @internal Matches the signature in `@types/node`, which accepts any name. */
+  override on(event: string | symbol, listener: (...args: never[]) => void): this;
+  override on(event: string | symbol, listener: (...args: never[]) => void): this {
     return super.on(event as never, listener as never);
   }
 

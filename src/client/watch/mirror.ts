@@ -114,7 +114,9 @@ export class Mirror<V = string>
 
   /** Adds a listener for one of the {@link MirrorEvents}. */
   override on<E extends keyof MirrorEvents<V>>(event: E, listener: (...args: MirrorEvents<V>[E]) => void): this;
-  override on(event: string, listener: (...args: never[]) => void): this {
+  /** @internal Matches the signature in `@types/node`, which accepts any name. */
+  override on(event: string | symbol, listener: (...args: never[]) => void): this;
+  override on(event: string | symbol, listener: (...args: never[]) => void): this {
     return super.on(event as never, listener as never);
   }
 

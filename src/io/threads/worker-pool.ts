@@ -108,6 +108,7 @@ export class ThreadPool implements WorkerPool {
     try {
       this.#threads ??= this.#start();
       const threads = await this.#threads;
+      // @ts-expect-error: Piscina infers the type of the list from the wrong overload of `postMessage`.
       const result = (await threads.run(task.job, { transferList: transferListOf(task.job.input) })) as WorkerResult;
       this.#runTimes.record(result.runMs);
       this.#queueTimes.record(performance.now() - task.queuedAtMs - result.runMs);

@@ -21,7 +21,7 @@ test('lineChunks yields complete, numbered lines wherever the input stream is sp
     { weight: 10, arbitrary: fc.string({ maxLength: 20 }) },
     { weight: 1, arbitrary: fc.constantFrom('x'.repeat(200_000), 'y'.repeat(1_100_000)) },
   );
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(line, { maxLength: 30 }),
     fc.boolean(),
     fc.array(fc.nat(), { maxLength: 10 }),

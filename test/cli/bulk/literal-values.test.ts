@@ -21,9 +21,9 @@ test('quoteLiteralValues does not quote malformed numbers or values of other typ
   }
 });
 
-test('quoteLiteralValues does not change string values that contain JSON', (t) => {
+test('quoteLiteralValues does not change string values that contain JSON', async (t) => {
   const text = fc.string({ unit: fc.constantFrom('"value":1}', '"', '\\', 'value', ':1,', '{') });
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, (key, value) => {
       const row = JSON.stringify({ key, value });
       t.is(quoted(row), row);

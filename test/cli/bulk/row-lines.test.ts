@@ -64,7 +64,7 @@ const someCuts = fc.array(fc.nat(), { maxLength: 6 });
 
 for (const [name, write] of Object.entries(forms)) {
   test(`RowLines yields the original rows from a file in this format: ${name}`, async (t) => {
-    const property = fc.asyncProperty(somePairs, someCuts, async (rows, cuts) => {
+    const property = fc.property(somePairs, someCuts, async (rows, cuts) => {
       const text = await joined(new RowLines().of(each(cut(write(rows), cuts))));
       t.deepEqual(pairsIn(text), rows);
     });

@@ -60,10 +60,10 @@ test('planTransfers rejects unknown addresses and a target that equals the sourc
   t.throws(() => planTransfers(members, [], 'a', 'a'), { message: '--to is the same node as --all-from' });
 });
 
-test('for every partition that a node is primary of, planTransfers either picks another in-sync replica or reports that there is none', (t) => {
+test('for every partition that a node is primary of, planTransfers either picks another in-sync replica or reports that there is none', async (t) => {
   const addresses = ['a', 'b', 'c', 'd'];
   const cases = fc.array(fc.subarray(addresses, { minLength: 1 }), { maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(cases, (sets) => {
       const partitions = sets.map((inSync, index) => partition(index, inSync[0] as string, inSync));
       const count = (address: string): number => partitions.filter(({ primary }) => primary === address).length;

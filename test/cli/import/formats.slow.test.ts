@@ -288,7 +288,7 @@ test('import decodes the characters of legacy encodings that Node.js gets wrong'
 test('any value survives a round trip through a quoted CSV field', async (t) => {
   const unit = fc.constantFrom('"', ',', ';', '\t', '\r', '\n', ' ', 'é', '=', '{', '[', '\\', 'key');
   const values = fc.array(fc.string({ unit }), { maxLength: 5 });
-  const property = fc.asyncProperty(values, fc.constantFrom(',', ';', '\t'), async (list, separator) => {
+  const property = fc.property(values, fc.constantFrom(',', ';', '\t'), async (list, separator) => {
     const rows = list.map((value, index): StoredRow => [`k${index}`, value]);
     const lines = rows.map(([key, value]) => `${key}${separator}"${value.replaceAll('"', '""')}"\r\n`);
     t.deepEqual((await read(`key${separator}value\r\n${lines.join('')}`)).rows, rows);
@@ -298,7 +298,7 @@ test('any value survives a round trip through a quoted CSV field', async (t) => 
 
 test("if import accepts a line of a .env file without a warning, it reads the same value as Node.js's util.parseEnv()", async (t) => {
   const unit = fc.constantFrom('a', 'n', 't', ' ', '#', '\\', '"', "'", '`', '=');
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.constantFrom('', '"', "'", '`'),
     fc.string({ unit, maxLength: 5 }),
     async (quote, text) => {

@@ -84,7 +84,7 @@ test('drain() returns and removes all pending requests', (t) => {
   t.false(operations.some(({ messageId }) => messageId === next.messageId));
 });
 
-test('lookups of pending requests agree with a Map after random adds and removes', (t) => {
+test('lookups of pending requests agree with a Map after random adds and removes', async (t) => {
   const steps = fc.array(fc.record({ adds: fc.nat(200), removes: fc.array(fc.nat(1000), { maxLength: 100 }) }), {
     maxLength: 12,
   });
@@ -108,7 +108,7 @@ test('lookups of pending requests agree with a Map after random adds and removes
       for (const [messageId, operation] of model) t.is(pending.get(messageId), operation);
     }
   });
-  fc.assert(run, { numRuns: 40 });
+  await fc.assert(run, { numRuns: 40 });
 });
 
 test('the client does not scan its pending requests for timeouts until the earliest of their deadlines is reached', (t) => {

@@ -14,14 +14,14 @@ function through<V>(codec: Codec<V>, value: V): V {
   return codec.decode(chunk, 4, 4 + bytes.length);
 }
 
-test('the string codec round-trips any string', (t) => {
-  fc.assert(fc.property(fc.string({ unit: 'binary' }), (value) => t.is(through(stringCodec, value), value)));
+test('the string codec round-trips any string', async (t) => {
+  await fc.assert(fc.property(fc.string({ unit: 'binary' }), (value) => t.is(through(stringCodec, value), value)));
   t.is(through(stringCodec, ''), '');
   t.is(through(stringCodec, '\0'), '\0');
 });
 
-test('the buffer codec round-trips any bytes and returns a copy', (t) => {
-  fc.assert(
+test('the buffer codec round-trips any bytes and returns a copy', async (t) => {
+  await fc.assert(
     fc.property(fc.uint8Array(), (value) => t.deepEqual(Buffer.from(through(bufferCodec, value)), Buffer.from(value))),
   );
   const chunk = Buffer.from('..value..');
@@ -31,8 +31,8 @@ test('the buffer codec round-trips any bytes and returns a copy', (t) => {
   t.is(`${value}`, 'value');
 });
 
-test('the json codec round-trips any JSON value', (t) => {
-  fc.assert(
+test('the json codec round-trips any JSON value', async (t) => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => t.deepEqual(through(jsonCodec, value), JSON.parse(JSON.stringify(value)))),
   );
 });

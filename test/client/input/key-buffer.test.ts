@@ -27,11 +27,11 @@ test('KeyBuffer encodes a string key as UTF-8 and copies a binary key unchanged'
   t.deepEqual(bytesOf(Buffer.from('xyz').subarray(1, 2)), Buffer.from('y'));
 });
 
-test('KeyBuffer agrees with Buffer.from for random string and binary keys', (t) => {
+test('KeyBuffer agrees with Buffer.from for random string and binary keys', async (t) => {
   const text = fc.string({ unit: 'binary', minLength: 1, maxLength: 100 });
-  fc.assert(fc.property(text, (key) => t.deepEqual(bytesOf(key), Buffer.from(key))));
+  await fc.assert(fc.property(text, (key) => t.deepEqual(bytesOf(key), Buffer.from(key))));
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 100 });
-  fc.assert(fc.property(bytes, (key) => t.deepEqual(bytesOf(key), Buffer.from(key))));
+  await fc.assert(fc.property(bytes, (key) => t.deepEqual(bytesOf(key), Buffer.from(key))));
 });
 
 test('a reused KeyBuffer contains only the latest key', (t) => {

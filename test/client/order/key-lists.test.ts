@@ -2,9 +2,9 @@ import test from 'ava';
 import { Access, hashOfKey, KeyLists, KeyUse } from '../../../src/client/order/key-lists.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('the per-key linked lists of pending calls match an array model after random insertions and removals', (t) => {
+test('the per-key linked lists of pending calls match an array model after random insertions and removals', async (t) => {
   const step = fc.tuple(fc.constantFrom('append', 'append', 'insert', 'remove'), fc.nat(200), fc.nat());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 600, size: 'max' }), (steps) => {
       const lists = new KeyLists();
       const model = new Map<number, KeyUse[]>();
@@ -32,8 +32,9 @@ test('the per-key linked lists of pending calls match an array model after rando
   t.pass();
 });
 
-test('a string key and its UTF-8 bytes have the same hash', (t) => {
-  for (const key of fc.sample(fc.string({ unit: 'grapheme' }), 200)) t.is(hashOfKey(key), hashOfKey(Buffer.from(key)));
+test('a string key and its UTF-8 bytes have the same hash', async (t) => {
+  for (const key of await fc.sample(fc.string({ unit: 'grapheme' }), { numRuns: 200 }))
+    t.is(hashOfKey(key), hashOfKey(Buffer.from(key)));
   t.is(hashOfKey('user:1'), hashOfKey(Buffer.from('user:1')));
   t.not(hashOfKey('{tag}a'), hashOfKey('{tag}b'));
 });

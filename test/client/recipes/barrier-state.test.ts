@@ -16,7 +16,7 @@ const change = fc.oneof(
   { weight: 1, arbitrary: fc.record({ gate: fc.option(fc.nat(4)) }) },
 );
 
-test('after random arrivals and departures, a barrier selects the same waiting participants to release next as a simple reference implementation', (t) => {
+test('after random arrivals and departures, a barrier selects the same waiting participants to release next as a simple reference implementation', async (t) => {
   const property = fc.property(fc.array(change, { maxLength: 60, size: 'max' }), (changes) => {
     const state = new BarrierState(PREFIX, COUNT);
     const arrivals = new Map<number, { count: number; confirmed: number }>();
@@ -40,5 +40,5 @@ test('after random arrivals and departures, a barrier selects the same waiting p
       if (actual.join() !== expected.join()) throw new Error(`expected ${expected}, got ${actual}`);
     }
   });
-  t.notThrows(() => fc.assert(property));
+  await t.notThrowsAsync(() => fc.assert(property));
 });

@@ -12,7 +12,7 @@ function slotOf(key: string): number {
   return hashSlot(Buffer.from(key), 0, Buffer.byteLength(key));
 }
 
-test("the keys of a reservation are in the slot of the ID's key, and have the form of a recipe's state", (t) => {
+test("the keys of a reservation are in the slot of the ID's key, and have the form of a recipe's state", async (t) => {
   const ids = fc.oneof(fc.string(), fc.constantFrom('\ud800', 'é😀', '{a}/%w'));
   const property = fc.property(fc.constantFrom('api', 'é/{tag}/x'), ids, (name, id) => {
     const key = bucketKey(name, id);
@@ -20,7 +20,7 @@ test("the keys of a reservation are in the slot of the ID's key, and have the fo
       t.deepEqual([slotOf(other), matchStateKey(other)?.name], [slotOf(key), name]);
     t.deepEqual(parseReceipt(`${name}/bucket/`, formatReceipt(key, NONCE)), { key, nonce: NONCE });
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('receipts and their keys retain their form, which other releases rely on', (t) => {

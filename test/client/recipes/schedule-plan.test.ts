@@ -74,7 +74,7 @@ for (const [clocks, skews] of Object.entries({
   'a clock 50 minutes ahead': [0, 50 * MINUTE],
 }))
   for (const intervals of [[5 * MINUTE], [20_000, 7 * MINUTE, HOUR]])
-    test(`C46: no occurrence is repeated, reordered or lost with ${clocks} and ${intervals.length > 1 ? 'changing specs' : 'one spec'}`, (t) => {
+    test(`C46: no occurrence is repeated, reordered or lost with ${clocks} and ${intervals.length > 1 ? 'changing specs' : 'one spec'}`, async (t) => {
       const event = fc.record({
         index: fc.nat(2),
         afterMs: fc.constantFrom(0, 1, 4000, 11_000, MINUTE, 5 * MINUTE, 5 * HOUR),
@@ -95,7 +95,8 @@ for (const [clocks, skews] of Object.entries({
         for (let rounds = 0; processes.filter((one) => history.step(one, 'succeed')).length > 0; rounds += 1)
           assert(rounds < 10, 'the processes overwrite each other forever');
       });
-      t.notThrows(() => fc.assert(property, { numRuns: 100, includeErrorInReport: true }));
+      const plugins = [fc.defaultReporter({ includeErrorInReport: true })];
+      await t.notThrowsAsync(() => fc.assert(property, { numRuns: 100, noDefaultPlugins: true, plugins }));
     });
 
 test('a clock that is a year behind does not take an outage for a period without runs', (t) => {

@@ -82,7 +82,7 @@ test('endingBefore() lists the partitions whose leases expire before a given tim
   t.deepEqual(main.endingBefore(9999), [1, 3]);
 });
 
-test('LeaseBoard agrees with a single-threaded model for any interleaving of two threads', (t) => {
+test('LeaseBoard agrees with a single-threaded model for any interleaving of two threads', async (t) => {
   const step = fc.record({
     kind: fc.constantFrom('begin', 'end', 'asked', 'renew', 'forget', 'affirm' as const),
     ms: fc.integer({ min: 10, max: 100_000 }),
@@ -120,7 +120,7 @@ test('LeaseBoard agrees with a single-threaded model for any interleaving of two
       else t.is(main.untilMs(0), 0);
     }
   });
-  t.notThrows(() => fc.assert(holds, { numRuns: 200 }));
+  await t.notThrowsAsync(() => fc.assert(holds, { numRuns: 200 }));
 });
 
 test('a lease expiry beyond 32 bits is read back correctly', (t) => {

@@ -85,7 +85,7 @@ class Cluster {
 const text = fc.string({ unit: fc.constantFrom('\0', 'a', 'b', '{', '}'), minLength: 1, maxLength: 6 });
 
 /** Lists a range while half of the keys come and go, and compares the result with a sorted array. */
-function agreesWithModel(key: fc.Arbitrary<string>, keysMax: number): fc.IAsyncProperty<unknown> {
+function agreesWithModel(key: fc.Arbitrary<string>, keysMax: number): fc.Property<unknown> {
   const input = fc.record({
     keys: fc.uniqueArray(key, { maxLength: keysMax, size: 'max' }),
     bounds: fc.array(key, { maxLength: 2 }),
@@ -96,7 +96,7 @@ function agreesWithModel(key: fc.Arbitrary<string>, keysMax: number): fc.IAsyncP
     nodes: fc.integer({ min: 1, max: 3 }),
     seed: fc.nat(),
   });
-  return fc.asyncProperty(input, async ({ keys, bounds, partitions, nodes, seed, ...options }) => {
+  return fc.property(input, async ({ keys, bounds, partitions, nodes, seed, ...options }) => {
     const random = new Prng(seed);
     const [from = '', to] = bounds.sort();
     const cluster = new Cluster(partitions, nodes, keys);

@@ -34,7 +34,7 @@ test('R22: acknowledging a write twice does not change the lowest unacknowledged
   t.is(attachment.lowestUnacknowledged, 4);
 });
 
-test('R22: lowestUnacknowledged is correct for any order of acknowledgements', (t) => {
+test('R22: lowestUnacknowledged is correct for any order of acknowledgements', async (t) => {
   const order = fc.shuffledSubarray(Array.from({ length: 40 }, (_, index) => index + 1));
   const run = fc.property(order, (answers) => {
     const attachment = new Attachment();
@@ -46,7 +46,7 @@ test('R22: lowestUnacknowledged is correct for any order of acknowledgements', (
       t.is(attachment.lowestUnacknowledged, Math.min(...open));
     }
   });
-  fc.assert(run);
+  await fc.assert(run);
 });
 
 test('reopening a session on a partition resets its sequence numbers to 1', (t) => {

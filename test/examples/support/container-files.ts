@@ -1,10 +1,8 @@
 /** Reads the arguments, variables and mounts of containers from examples/ and from docs/operations/deployment.md. */
-import { createRequire } from 'node:module';
 import { parseArgs } from 'node:util';
+import { loadAll } from 'js-yaml';
 import { codeBlocks, readText } from '../../helpers/manual.ts';
 import type { Environment } from './container-network.ts';
-
-const yaml: { safeLoadAll(text: string): unknown[] } = createRequire(import.meta.url)('js-yaml');
 
 export interface ComposeService {
   readonly command: readonly string[];
@@ -45,12 +43,12 @@ export function imageEnvironment(): Environment {
 }
 
 export function composeServices(): [name: string, service: ComposeService][] {
-  const [file] = yaml.safeLoadAll(readText('examples/compose.yaml')) as [{ services: Record<string, ComposeService> }];
+  const [file] = loadAll(readText('examples/compose.yaml')) as [{ services: Record<string, ComposeService> }];
   return Object.entries(file.services);
 }
 
 export function statefulSet(): StatefulSet {
-  const documents = yaml.safeLoadAll(readText('examples/statefulset.yaml')) as StatefulSet[];
+  const documents = loadAll(readText('examples/statefulset.yaml')) as StatefulSet[];
   return documents.find(({ kind }) => kind === 'StatefulSet') as StatefulSet;
 }
 
@@ -73,7 +71,7 @@ export function tlsVariables(): Environment {
   const block = codeBlocks('docs/operations/deployment.md').find(
     ({ language, code }) => language === 'yaml' && /_TLS_/.test(code),
   );
-  const [variables] = yaml.safeLoadAll(block?.code ?? '') as [Variable[]];
+  const [variables] = loadAll(block?.code ?? '') as [Variable[]];
   return Object.fromEntries(variables.map(({ name, value = '' }) => [name, value]));
 }
 

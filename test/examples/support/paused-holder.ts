@@ -45,4 +45,4 @@ const outcome = await writes[write](lock).then(
 );
 await tell({ outcome, held: lock.held, another: (await kv.tryLock(key)) === null });
 await kv.close();
-process.disconnect();
+process.disconnect?.();

@@ -26,8 +26,8 @@ test('get returns a copy of the value that was set, with the same type', async (
   t.deepEqual(vine.get('k'), Uint8Array.of(1));
 });
 
-test('decodeValue accepts arbitrary bytes from another member without throwing or returning undefined', (t) => {
-  for (const bytes of fc.sample(fc.uint8Array({ max: 4 }), { seed: 1, numRuns: 50 }))
+test('decodeValue accepts arbitrary bytes from another member without throwing or returning undefined', async (t) => {
+  for (const bytes of await fc.sample(fc.uint8Array({ max: 4 }), { seed: 1, numRuns: 50 }))
     t.not(decodeValue(bytes), undefined);
 });
 

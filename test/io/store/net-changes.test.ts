@@ -19,8 +19,8 @@ const textOf = (bytes: Uint8Array) => Buffer.from(bytes).toString('latin1');
 const latestOf = (rows: readonly Row[]) =>
   [...new Map(rows.map((row) => [row[0], row])).values()].sort(([one], [other]) => (one < other ? -1 : 1));
 
-test('NetChanges returns the latest change of each key, in key order', (t) => {
-  fc.assert(
+test('NetChanges returns the latest change of each key, in key order', async (t) => {
+  await fc.assert(
     fc.property(changes, changes, (first, second) => {
       const { removals, puts } = new NetChanges([encode(first), encode(second)]).next();
       const latest = latestOf([...first, ...second]);
@@ -37,7 +37,7 @@ test('NetChanges returns the latest change of each key, in key order', (t) => {
 
 test('an overlay agrees with a Map, whether or not the stored rows arrive in key order', async (t) => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.uniqueArray(key, { maxLength: 60, size: 'max' }),
       fc.boolean(),
       changes,

@@ -172,7 +172,7 @@ test('a long partition list is paged, and each partition appears exactly once', 
   const partitions = PARTITIONS_PER_REPLY * 4;
   const clusterMap = mapOf({ addresses, partitions });
   const seen: number[] = [];
-  for (let from: number | null = 0; from !== null; ) {
+  for (let from: number | null = 0; from !== null;) {
     const answer: PartitionsAnswer = ask(clusterMap, { command: 'partitions', from });
     t.true(JSON.stringify(answer).length < 2 ** 21, 'below the length of a frame');
     seen.push(...answer.partitions.map(({ partition }) => partition));
@@ -289,7 +289,7 @@ test('valid cluster admin requests are parsed with their fields intact, and unkn
   for (const request of requests) t.deepEqual(requestOf(body({ ...request, later: 1 })), request);
 });
 
-test('a malformed cluster request fails with KV_BAD_REQUEST', (t) => {
+test('a malformed cluster request fails with KV_BAD_REQUEST', async (t) => {
   const bad = [
     ...['', '{', 'null', '[]', '7', '"status"', '{}', '\u0000'],
     ...[{ command: 'stop' }, { command: null }, { command: 'partitions' }, { command: 'partitions', from: -1 }],
@@ -310,7 +310,7 @@ test('a malformed cluster request fails with KV_BAD_REQUEST', (t) => {
     refusal(() => requestOf(Uint8Array.of(0xff, 0xfe))),
     /^KV_BAD_REQUEST: /,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.json(), fc.string()), (text) => {
       t.regex(
         refusal(() => requestOf(body(text))),

@@ -2,10 +2,10 @@ import test from 'ava';
 import { ClientCount } from '../../../src/node/connection/connections.ts';
 import fc from '../../helpers/fast-check.ts';
 
-test('two connections with the same client ID count as one client, and each anonymous connection counts as one', (t) => {
+test('two connections with the same client ID count as one client, and each anonymous connection counts as one', async (t) => {
   const names = fc.constantFrom(null, 'a', 'b', 'c');
   const steps = fc.array(fc.record({ name: names, leaves: fc.boolean() }), { maxLength: 60 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (list) => {
       const count = new ClientCount();
       const connected = new Map<string | null, number>();

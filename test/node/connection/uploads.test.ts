@@ -106,11 +106,11 @@ test('the number of concurrent uploads is limited', (t) => {
   t.notThrows(() => piece(uploads, 3, 8, 0, Buffer.alloc(1)));
 });
 
-test('interleaved uploads are reassembled correctly for any chunk sizes', (t) => {
+test('interleaved uploads are reassembled correctly for any chunk sizes', async (t) => {
   const value = fc.uint8Array({ maxLength: 60 });
   const run = fc.property(
     fc.array(value, { minLength: 1, maxLength: 4 }),
-    fc.infiniteStream(fc.nat(20)),
+    fc.iterator(fc.nat(20), { minLength: Number.POSITIVE_INFINITY }),
     (values, sizes) => {
       const uploads = newUploads();
       const received = values.map(() => 0);
@@ -129,7 +129,7 @@ test('interleaved uploads are reassembled correctly for any chunk sizes', (t) =>
       t.is(uploads.bytes, 0);
     },
   );
-  fc.assert(run);
+  await fc.assert(run);
 });
 
 test('a stalled upload is dropped, and one that makes progress is retained', (t) => {

@@ -42,7 +42,7 @@ class Table {
   }
 }
 
-test('the LRU index orders keys by last use, even if keys change while it is being built', (t) => {
+test('the LRU index orders keys by last use, even if keys change while it is being built', async (t) => {
   const change = fc.record({
     name: fc.constantFrom(...'abcdefghijkl', 'a/.keep', 'vine/elections/a'),
     action: fc.constantFrom('put', 'put', 'putWithoutTtl', 'read', 'touch', 'persist', 'remove', 'build'),
@@ -74,7 +74,7 @@ test('the LRU index orders keys by last use, even if keys change while it is bei
     t.deepEqual(table.victims(), [...model]);
     t.is(table.keys.evictableCount, model.size);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('when the LRU index is built from existing keys, the keys that were written under an earlier primary become the first to be evicted', (t) => {

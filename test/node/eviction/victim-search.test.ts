@@ -30,7 +30,7 @@ test('TTL eviction picks the keys that expire soonest across all partitions, and
   ]);
 });
 
-test('TTL eviction picks keys in order of expiry, but leaves `/.keep` and election keys to expire normally', (t) => {
+test('TTL eviction picks keys in order of expiry, but leaves `/.keep` and election keys to expire normally', async (t) => {
   const change = fc.record({
     name: fc.constantFrom(
       'a',
@@ -76,5 +76,5 @@ test('TTL eviction picks keys in order of expiry, but leaves `/.keep` and electi
       expiring.map(([, slot]) => slot),
     );
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

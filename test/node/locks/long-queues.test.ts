@@ -95,9 +95,9 @@ test("queueing a request to change a lock's mode does not scan the mode changes 
   t.true(scene.visits < VISITS_MAX, `${scene.visits}`);
 });
 
-test("after random lock operations, the cached summary of which lock modes are being waited for still matches the lock's queue", (t) => {
+test("after random lock operations, the cached summary of which lock modes are being waited for still matches the lock's queue", async (t) => {
   const operation = fc.tuple(fc.constantFrom('ask', 'end', 'end', 'convert'), fc.nat(200), fc.nat(5));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(operation, { minLength: 100, maxLength: 400 }), (operations) => {
       const scene = new Scene();
       scene.ask(LockMode.null); // keeps the lock in slot 0

@@ -123,7 +123,7 @@ const command = fc.record({
 });
 
 for (const backups of [0, 1, 2]) {
-  test(`replies and values agree with a Map after random commands, with ${backups} backups`, (t) => {
+  test(`replies and values agree with a Map after random commands, with ${backups} backups`, async (t) => {
     const property = fc.property(fc.array(command, { maxLength: 40 }), (commands) => {
       const run = new Run(backups);
       for (const each of commands) run.take(each);
@@ -131,6 +131,6 @@ for (const backups of [0, 1, 2]) {
       t.deepEqual(read, expected);
       t.deepEqual(found, held);
     });
-    fc.assert(property, { numRuns: 80 });
+    await fc.assert(property, { numRuns: 80 });
   });
 }

@@ -34,8 +34,8 @@ class Link {
 
 const steps = fc.array(fc.tuple(fc.constantFrom('value', 'carry', 'break'), fc.nat(4)), { maxLength: 60 });
 
-test('a peer discards the chunks of every abandoned upload, even if its connections break at random', (t) => {
-  fc.assert(
+test('a peer discards the chunks of every abandoned upload, even if its connections break at random', async (t) => {
+  await fc.assert(
     fc.property(steps, (all) => {
       const peer = new Set<number>();
       const drops = new ChunkDrops();

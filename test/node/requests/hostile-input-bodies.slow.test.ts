@@ -145,10 +145,10 @@ test('opening a session with a lease that is too short or too long fails with KV
 
 const opcodes = [...new Set(requests.map(([opcode]) => opcode)), 'BTCH', 'PING', 'STAT', 'TABL', 'NONE'];
 
-test('each request with a random body gets one reply, and the node survives', (t) => {
+test('each request with a random body gets one reply, and the node survives', async (t) => {
   const connection = attached();
   const body = fc.uint8Array({ maxLength: 80 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...opcodes.filter((opcode) => opcode !== 'STGE' && opcode !== 'BTCH')),
       body,
@@ -161,10 +161,10 @@ test('each request with a random body gets one reply, and the node survives', (t
   t.is(answer(connection, 'PING', Buffer.alloc(0)), 'PONG');
 });
 
-test('valid requests with corrupted bytes never crash the node', (t) => {
+test('valid requests with corrupted bytes never crash the node', async (t) => {
   const change = fc.tuple(fc.nat(60), fc.constantFrom(0, 1, 2, 0x7f, 0x80, 0xff));
   const changed = fc.tuple(fc.constantFrom(...requests), fc.array(change, { minLength: 1, maxLength: 4 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(changed, { minLength: 1, maxLength: 20 }), (row) => {
       const connection = attached();
       const frames = row.map(([[opcode, body], changes], index) =>
@@ -178,10 +178,10 @@ test('valid requests with corrupted bytes never crash the node', (t) => {
   );
 });
 
-test('arbitrary sequence numbers never crash the node', (t) => {
+test('arbitrary sequence numbers never crash the node', async (t) => {
   const near = fc.constantFrom(0, 1, 2, 4095, 4096, 4097, 0x7fff_ffff, 0x8000_0000, 0xffff_f000, 0xffff_ffff);
   const number = fc.oneof(near, fc.integer({ min: 0, max: 0xffff_ffff }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(number, number), { minLength: 1, maxLength: 20 }), (pairs) => {
       const connection = attached();
       const frames = pairs.map(([sequence, lowestUnanswered], id) =>
@@ -200,9 +200,9 @@ function withChanges(body: Buffer, changes: readonly (readonly [number, number])
   return changed;
 }
 
-test('a batch of random bytes fails with an error reply', (t) => {
+test('a batch of random bytes fails with an error reply', async (t) => {
   const connection = attached();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 60 }), (bytes) => {
       const replies = decodeChunks([connection.send(bodies.frame('BTCH', 5, bytes))]);
       t.true(replies.some(({ opcode, messageId }) => opcode === 'FAIL' && messageId === 5));

@@ -58,21 +58,21 @@ const transactions: fc.Arbitrary<OperationParts[]> = fc
   .tuple(fc.array(checks, { maxLength: 2 }), fc.uniqueArray(writes, { minLength: 1, selector: ([, key]) => key }))
   .map((lists) => lists.flat(1));
 
-test('transaction operations survive an encoding round trip, and a truncated or padded encoding is invalid', (t) => {
+test('transaction operations survive an encoding round trip, and a truncated or padded encoding is invalid', async (t) => {
   const property = fc.property(transactions, (operations) => {
     const payload = operationsPayload(operations);
     const padded = Buffer.concat([u8(9), payload, u8(0)]);
     const read: OperationParts[] = [];
-    for (const one = operationsIn(padded, 1, payload.length + 1); one.next(); )
+    for (const one = operationsIn(padded, 1, payload.length + 1); one.next();)
       read.push([one.kind, padded.subarray(one.keyStart, one.keyEnd), padded.subarray(one.keyEnd, one.end)]);
     t.deepEqual(operationsPayload(read), payload);
     const validEnds = [...padded.keys(), padded.length].filter((end) => areValidOperations(padded, 1, end, false));
     t.deepEqual(validEnds, [payload.length + 1]);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('a truncated or corrupted transaction has no effect when it is rejected', (t) => {
+test('a truncated or corrupted transaction has no effect when it is rejected', async (t) => {
   const kinds = new Set<string>();
   const property = fc.property(transactions, fc.nat(), fc.integer({ min: 1, max: 255 }), (operations, where, mask) => {
     const payload = operationsPayload(operations);
@@ -84,7 +84,7 @@ test('a truncated or corrupted transaction has no effect when it is rejected', (
     kinds.add(kind);
     if (kind !== 'DONE' || body[0] === 0) t.deepEqual(digests(), before);
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
   t.deepEqual([...kinds].sort(), ['DONE', 'KV_BAD_REQUEST', 'KV_CROSS_PARTITION']);
 });
 

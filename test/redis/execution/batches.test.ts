@@ -39,7 +39,7 @@ test('a later unit does not take a key for which a unit with several keys waits'
   t.deepEqual(take(batches), [[2, 3]]);
 });
 
-test('every unit runs once and in the order of its connection, and concurrent batches write different keys', (t) => {
+test('every unit runs once and in the order of its connection, and concurrent batches write different keys', async (t) => {
   const step = fc.tuple(fc.nat(4), fc.subarray([...'abcd']), fc.boolean(), fc.nat(20));
   const property = fc.property(fc.array(step, { minLength: 30 }), (steps) => {
     const batches = new Batches();
@@ -65,5 +65,5 @@ test('every unit runs once and in the order of its connection, and concurrent ba
     while (running.length > 0) end(1);
     t.deepEqual([expected.flat().length, batches.isEmpty], [0, true]);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -39,7 +39,7 @@ const action = fc.constantFrom('put', 'put', 'remove', 'cut', 'delete', 'copy', 
 const steps = fc.array(fc.tuple(action, elements, fc.nat(30)), { maxLength: 20, size: 'max' });
 
 for (const type of ['hash', 'list', 'set', 'zset'] as const)
-  test.serial(`Y6, Y7: edits, savepoints and patches of a ${type} agree with an array`, (t) => {
+  test.serial(`Y6, Y7: edits, savepoints and patches of a ${type} agree with an array`, async (t) => {
     const property = fc.property(elements, steps, (initial, all) => {
       const old = pack(type, initial);
       const overlay = overlayOf(old);
@@ -78,7 +78,7 @@ for (const type of ['hash', 'list', 'set', 'zset'] as const)
           );
       }
     });
-    t.notThrows(() => fc.assert(property, { numRuns: 60 }));
+    await t.notThrowsAsync(() => fc.assert(property, { numRuns: 60 }));
   });
 
 test.serial('Y6, Y7: one edit gives a short patch, and many edits do not each walk the collection', (t) => {

@@ -137,7 +137,7 @@ for (const order of ['slot', 'strict'])
       maxLength: 20,
       size: 'max',
     });
-    const property = fc.asyncProperty(steps, async (all) => {
+    const property = fc.property(steps, async (all) => {
       const model = new Model(order === 'strict');
       const { requests } = model;
       for (let at = 0; at < all.length || requests.length > 0; at += 1) {

@@ -19,7 +19,7 @@ const RANGES = [...KEYS.map((key) => [false, key] as const), ...['', ...KEYS].ma
 type Range = (typeof RANGES)[number];
 const anyRange = fc.nat(RANGES.length - 1).map((index) => RANGES[index] as Range);
 
-test('RangeMap lookups of watched keys and prefixes agree with a Map after random additions and removals', (t) => {
+test('RangeMap lookups of watched keys and prefixes agree with a Map after random additions and removals', async (t) => {
   const property = fc.property(fc.array(anyRange, { maxLength: 40, size: 'max' }), (toggled) => {
     const arena = new Arena();
     const map = new RangeMap<number>(arena);
@@ -37,10 +37,10 @@ test('RangeMap lookups of watched keys and prefixes agree with a Map after rando
     map.discard();
     t.is(arena.usedBytes, 0);
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });
 
-test('for any key, PrefixIndex finds exactly the watched prefixes that match it, longest first', (t) => {
+test('for any key, PrefixIndex finds exactly the watched prefixes that match it, longest first', async (t) => {
   const text = fc.string({ unit: fc.constantFrom('a', 'b', '\u0000'), maxLength: 4 });
   const property = fc.property(fc.array(text, { maxLength: 80, size: 'max' }), fc.array(text), (toggled, keys) => {
     const map = new RangeMap<Feed>(new Arena());
@@ -65,7 +65,7 @@ test('for any key, PrefixIndex finds exactly the watched prefixes that match it,
     }
     t.pass();
   });
-  fc.assert(property, { numRuns: 100 });
+  await fc.assert(property, { numRuns: 100 });
 });
 
 test('PrefixIndex finds all matches while thousands of nested prefixes are added and removed', (t) => {
@@ -135,7 +135,7 @@ class Subject {
   }
 }
 
-test('the event buffer of a watched key or prefix holds exactly the changes made since watching began', (t) => {
+test('the event buffer of a watched key or prefix holds exactly the changes made since watching began', async (t) => {
   const step = fc.tuple(fc.oneof(anyRange, fc.constantFrom(...KEYS)), fc.constantFrom(true, true, false));
   const property = fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
     const subject = new Subject();
@@ -156,5 +156,5 @@ test('the event buffer of a watched key or prefix holds exactly the changes made
     for (const range of ranges) subject.feed(range, false);
     t.deepEqual([feeds.size, feeds.bytes], [0, 0]);
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });

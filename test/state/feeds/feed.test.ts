@@ -27,7 +27,7 @@ function batchesAfter(feed: Feed, operation: number): [number, Buffer][] {
   return batches;
 }
 
-test('a watch event buffer returns exactly the events after a given position', (t) => {
+test('a watch event buffer returns exactly the events after a given position', async (t) => {
   const size = fc.oneof(
     { weight: 6, arbitrary: fc.integer({ min: 1, max: 300 }) },
     fc.integer({ min: 1, max: 20_000 }),
@@ -57,7 +57,7 @@ test('a watch event buffer returns exactly the events after a given position', (
       }
     },
   );
-  fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: 60 });
 });
 
 test('when watch event buffers exceed their memory budget, the largest buffer loses its events first', (t) => {

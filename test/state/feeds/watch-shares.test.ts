@@ -11,7 +11,7 @@ test('when one caller has used up the limit of 1,024 watches, a second user may 
   t.deepEqual([shares.used, shares.usedUpTo(100)], [144, 16]);
 });
 
-test('the watches of all users together never exceed the watch limit by more than one seventh', (t) => {
+test('the watches of all users together never exceed the watch limit by more than one seventh', async (t) => {
   const requests = fc.array(fc.tuple(fc.nat(5), fc.integer({ min: 1, max: 300 })), { maxLength: 50, size: 'max' });
   const property = fc.property(requests, (steps) => {
     const shares = new WatchShares();
@@ -21,5 +21,5 @@ test('the watches of all users together never exceed the watch limit by more tha
     }
     t.true(shares.used < 1000 / SHARE_MAX);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

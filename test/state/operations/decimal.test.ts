@@ -32,7 +32,7 @@ const edges = [
   2n ** 53n,
 ];
 
-test('parseDecimal and writeDecimal round-trip 64-bit integers, including boundary values', (t) => {
+test('parseDecimal and writeDecimal round-trip 64-bit integers, including boundary values', async (t) => {
   for (const value of edges) {
     t.is(parse(`${value}`), value);
     t.is(written(value), `${value}`);
@@ -41,7 +41,7 @@ test('parseDecimal and writeDecimal round-trip 64-bit integers, including bounda
     t.is(parse(`${value}`), value);
     t.is(parse(written(value)), value);
   });
-  fc.assert(run);
+  await fc.assert(run);
 });
 
 test('parseDecimal and isInt64 reject integers outside the signed 64-bit range', (t) => {
@@ -76,7 +76,7 @@ test('parseDecimal rejects non-canonical forms such as leading zeros, a plus sig
   }
 });
 
-test('parseDecimal accepts exactly the strings that BigInt prints for 64-bit integers', (t) => {
+test('parseDecimal accepts exactly the strings that BigInt prints for 64-bit integers', async (t) => {
   const text = fc.oneof(
     fc.stringMatching(/^-?[0-9]{1,21}$/),
     fc.stringMatching(/^[-+ 0-9a-f.]{0,21}$/),
@@ -86,5 +86,5 @@ test('parseDecimal accepts exactly the strings that BigInt prints for 64-bit int
     const isWritten = /^-?\d+$/.test(each) && `${BigInt(each)}` === each && isInt64(BigInt(each));
     t.is(parse(each), isWritten ? BigInt(each) : null);
   });
-  fc.assert(run, { numRuns: 1000 });
+  await fc.assert(run, { numRuns: 1000 });
 });

@@ -82,7 +82,7 @@ function changed(keys: Keys, list: readonly (readonly [string, Entry | null])[])
   return result;
 }
 
-test('an incremental snapshot brings any outdated replica up to date, even during writes', (t) => {
+test('an incremental snapshot brings any outdated replica up to date, even during writes', async (t) => {
   const property = fc.property(changes, changes, fc.array(name), (first, second, later) => {
     const before = changed(manyKeys(100), first);
     const after = changed(before, second);
@@ -104,7 +104,7 @@ test('an incremental snapshot brings any outdated replica up to date, even durin
       removed.add(new TextDecoder().decode(removals.subarray(at + REMOVAL_KEY, removalEnd(removals, at))));
     t.deepEqual(removed, new Set([...before.keys()].filter((key) => !after.has(key))));
   });
-  fc.assert(property, { seed: 1, numRuns: 100 });
+  await fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
 test('an incremental snapshot stays small when one of 20,000 keys has changed', (t) => {

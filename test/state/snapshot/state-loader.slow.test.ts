@@ -154,10 +154,10 @@ test('R21: the loader rejects a snapshot chunk that is truncated or has a traili
   }
 });
 
-test('R21: the loader rejects a snapshot chunk with a flipped bit', (t) => {
+test('R21: the loader rejects a snapshot chunk with a flipped bit', async (t) => {
   const slices = slicesOf(sample(), 5000);
   const place = fc.record({ slice: fc.nat(slices.length - 1), byte: fc.nat(), bit: fc.nat(7) });
-  fc.assert(
+  await fc.assert(
     fc.property(place, ({ slice, byte, bit }) => {
       const damaged = (slices[slice] as Uint8Array).slice();
       const at = byte % damaged.length;
@@ -183,7 +183,7 @@ function sealed(slices: readonly Uint8Array[]): Uint8Array[] {
 /** The number of 300-byte slices that hold the sessions and locks of the sample. */
 const CONTROL_SLICES = 12;
 
-test('R21: randomly corrupted snapshots with valid checksums either load or are rejected cleanly', (t) => {
+test('R21: randomly corrupted snapshots with valid checksums either load or are rejected cleanly', async (t) => {
   const all = slicesOf(sample(), 300);
   const slices = all.slice(0, CONTROL_SLICES);
   const end = all.slice(CONTROL_SLICES);
@@ -194,7 +194,7 @@ test('R21: randomly corrupted snapshots with valid checksums either load or are 
     value: fc.oneof(fc.nat(255), fc.nat(3)),
   });
   let refused = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { minLength: 1, maxLength: 3 }), (changes) => {
       const changed = slices.map((slice) => slice.slice());
       for (const { slice, byte, value } of changes) {

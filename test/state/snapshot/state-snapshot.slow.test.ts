@@ -88,7 +88,7 @@ function look({ state: { locks, keys, feeds, lockEntries } }: History, seen: See
   }
 }
 
-test('R21: a snapshot captures the state at its start, even while writes continue', (t) => {
+test('R21: a snapshot captures the state at its start, even while writes continue', async (t) => {
   const seen: Seen = {
     waiters: 0,
     free: 0,
@@ -103,7 +103,7 @@ test('R21: a snapshot captures the state at its start, even while writes continu
     earlyLocks: 0,
     permits: 0,
   };
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(step, { ...STEPS_BEFORE, size: 'max' }),
       fc.array(between, { maxLength: 60, size: 'max' }),

@@ -22,15 +22,15 @@ function agrees(written: readonly Written[], meta: object): boolean {
   return judgeHistory(lines).verdict === (expected ? 'linearizable' : 'violation');
 }
 
-test('the linearizability checker agrees with an exhaustive search on small random histories', (t) => {
-  t.notThrows(() => fc.assert(fc.property(tinyHistory, tinyMeta, agrees), { numRuns: RUNS }));
+test('the linearizability checker agrees with an exhaustive search on small random histories', async (t) => {
+  await t.notThrowsAsync(() => fc.assert(fc.property(tinyHistory, tinyMeta, agrees), { numRuns: RUNS }));
 });
 
-test('the linearizability search agrees with an exhaustive search even when the fast pre-checks are skipped', (t) => {
+test('the linearizability search agrees with an exhaustive search even when the fast pre-checks are skipped', async (t) => {
   const alone = (written: readonly Written[], meta: object): boolean => {
     const { operations, meta: read } = readHistory(linesOf(written, meta), 'tiny');
     const { verdict } = searchOrder(new RegisterHistory('k', operations, read), MAX_STEPS);
     return (verdict === 'linearizable') === isLinearizable(operations, read.initial.get('k') ?? null);
   };
-  t.notThrows(() => fc.assert(fc.property(tinyHistory, tinyMeta, alone), { numRuns: RUNS }));
+  await t.notThrowsAsync(() => fc.assert(fc.property(tinyHistory, tinyMeta, alone), { numRuns: RUNS }));
 });

@@ -13,7 +13,7 @@ function bestOf(items: readonly Item[]): number | undefined {
   return items.length === 0 ? undefined : Math.max(...items.map(({ worth }) => worth));
 }
 
-test('given timestamped items, PrefixBest returns the highest-ranked item before (or up to and including) a given time', (t) => {
+test('given timestamped items, PrefixBest returns the highest-ranked item before (or up to and including) a given time', async (t) => {
   const property = fc.property(fc.array(item), fc.integer({ min: -1, max: 21 }), (items, moment) => {
     const index = new PrefixBest(
       items,
@@ -23,7 +23,7 @@ test('given timestamped items, PrefixBest returns the highest-ranked item before
     t.is(index.before(moment)?.worth, bestOf(items.filter(({ at }) => at < moment)));
     t.is(index.upTo(moment)?.worth, bestOf(items.filter(({ at }) => at <= moment)));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('`PrefixBest` accepts Infinity as a timestamp', (t) => {

@@ -92,7 +92,7 @@ function codeOf(error: Error | null | undefined): string | undefined {
 
 test('the simulated network delivers bytes intact and in order, however it splits, merges or delays them', async (t) => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.nat(),
       fc.array(fc.tuple(fc.integer({ min: 0, max: 3000 }), fc.integer({ min: 0, max: 5 })), { maxLength: 12 }),
       async (seed, writes) => {

@@ -23,7 +23,7 @@ function answering(values: ReadonlyMap<string, string>): (socket: Socket) => voi
   return (socket) => {
     let rest: Buffer = Buffer.alloc(0);
     socket.on('error', () => undefined);
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       rest = Buffer.concat([rest, chunk]);
       while (rest.length >= 12 && rest.length >= 4 + rest.readUInt32BE(0)) {
         const end = 4 + rest.readUInt32BE(0);

@@ -31,11 +31,11 @@ test("loadgen's operation history records a corrupted value as its SHA-256 hash"
   }
 });
 
-test("loadgen's operation history records different values as different strings, none of which needs JSON escaping", (t) => {
+test("loadgen's operation history records different values as different strings, none of which needs JSON escaping", async (t) => {
   const text = fc.string({ unit: 'binary', maxLength: 40 });
   const property = fc.property(text, text, (a, b) => {
     const [one, other] = [inHistory(a, UNIQUE_VALUE_BYTES), inHistory(b, UNIQUE_VALUE_BYTES)];
     return JSON.stringify(one) === `"${one}"` && (a === b) === (one === other);
   });
-  t.notThrows(() => fc.assert(property));
+  await t.notThrowsAsync(() => fc.assert(property));
 });

@@ -27,7 +27,7 @@ for (const exponent of [0, 0.5, 0.99, 1, 2, 5]) {
   });
 }
 
-test('the Zipf picker always returns an integer index within range', (t) => {
+test('the Zipf picker always returns an integer index within range', async (t) => {
   const property = fc.property(
     fc.integer({ min: 1, max: 10_000_000 }),
     fc.double({ min: 0, max: 10, noNaN: true }),
@@ -42,5 +42,5 @@ test('the Zipf picker always returns an integer index within range', (t) => {
       return true;
     },
   );
-  t.notThrows(() => fc.assert(property));
+  await t.notThrowsAsync(() => fc.assert(property));
 });

@@ -17,8 +17,8 @@ import fc from '../../helpers/fast-check.ts';
 const chunk = fc.constantFrom('\r', '\n', '\r\n', '\\', 'n', 'x41', '\0', '\x85', '\xc2\x85', '\xef\xbb\xbf', '\xff');
 const bytes = fc.array(chunk, { maxLength: 6 }).map((chunks) => new Uint8Array(Buffer.from(chunks.join(''), 'latin1')));
 
-test('any key is unchanged after it is escaped for an input field and read back', (t) => {
-  fc.assert(
+test('any key is unchanged after it is escaped for an input field and read back', async (t) => {
+  await fc.assert(
     fc.property(bytes.map(bytesToText), (key) => {
       t.notRegex(escapeText(key), /[\p{Cc}\p{Cs}]/u);
       t.is(resolveEscapes(escapeText(key)), key);
@@ -51,8 +51,8 @@ test('describeEscapes() explains each distinct escape sequence in an input field
   ]);
 });
 
-test('any value is unchanged after a round trip through a textarea, which cannot hold carriage returns', (t) => {
-  fc.assert(
+test('any value is unchanged after a round trip through a textarea, which cannot hold carriage returns', async (t) => {
+  await fc.assert(
     fc.property(bytes, (value) => {
       const draft = textDraft(value) ?? hexDraft(value);
       t.false(draft.text.includes('\r'));
@@ -63,8 +63,8 @@ test('any value is unchanged after a round trip through a textarea, which cannot
   for (const text of ['a', 'a b', 'abc', '0x', 'a 00 b']) t.is(draftToBytes({ format: 'hex', text }), null, text);
 });
 
-test('pretty-printing JSON leaves its numbers, escapes and duplicate property names unchanged', (t) => {
-  fc.assert(
+test('pretty-printing JSON leaves its numbers, escapes and duplicate property names unchanged', async (t) => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => t.is(formatJson(JSON.stringify(value)), JSON.stringify(value, null, 2))),
   );
   t.is(

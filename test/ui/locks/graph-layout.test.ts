@@ -15,9 +15,9 @@ test('the graph of lock waits draws a deadlock cycle in one row, with other wait
   t.true(c.x === b.x && c.y > b.y);
 });
 
-test('for any graph of lock waits, the layout places the box of every vertex inside the drawing, and no two boxes overlap', (t) => {
+test('for any graph of lock waits, the layout places the box of every vertex inside the drawing, and no two boxes overlap', async (t) => {
   const id = fc.nat(15).map(String);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.record({ from: id, to: id }), { maxLength: 30 }),
       fc.constantFrom(300, 1200),
@@ -37,13 +37,13 @@ test('for any graph of lock waits, the layout places the box of every vertex ins
   );
 });
 
-test('the drawing of a deadlock cycle with up to 12 vertices fits the window at a readable size', (t) => {
+test('the drawing of a deadlock cycle with up to 12 vertices fits the window at a readable size', async (t) => {
   const sizes = fc.record({
     length: fc.integer({ min: 2, max: 12 }),
     tail: fc.nat(8),
     widthMax: fc.integer({ min: 260, max: 2000 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(sizes, ({ length, tail, widthMax }) => {
       const cycle = Array.from({ length }, (_, at) => ({ from: `c${at}`, to: `c${(at + 1) % length}` }));
       const waits = Array.from({ length: tail }, (_, at) => ({ from: `w${at}`, to: at === 0 ? 'c0' : `w${at - 1}` }));

@@ -16,8 +16,8 @@ const keys = fc
   )
   .map((parts) => Buffer.concat(parts));
 
-test('a binary key is unchanged after conversion to text and back', (t) => {
-  fc.assert(
+test('a binary key is unchanged after conversion to text and back', async (t) => {
+  await fc.assert(
     fc.property(keys, (bytes) => {
       t.deepEqual(Buffer.from(textToBytes(bytesToText(bytes))), bytes);
       t.is(keyOf({ key64: bytes.toString('base64') }), bytesToText(bytes));
@@ -32,8 +32,8 @@ test('converting a partly invalid UTF-8 key to text preserves its valid characte
   t.is(keyOf({ key: 'plain' }), 'plain');
 });
 
-test('the node and the dashboard both decode a URL query string to the original key', (t) => {
-  fc.assert(
+test('the node and the dashboard both decode a URL query string to the original key', async (t) => {
+  await fc.assert(
     fc.property(keys, (bytes) => {
       const key = bytesToText(bytes);
       const url = new URL(withQuery('kv', { key }), 'http://localhost/');

@@ -22,15 +22,15 @@ test('counts are formatted with thousands separators and plural nouns', (t) => {
   );
 });
 
-test('a formatted size is accurate to 1 %', (t) => {
+test('a formatted size is accurate to 1 %', async (t) => {
   t.deepEqual([0, 1023, 1024, 1536, 2 ** 26].map(formatBytes), ['0 B', '1,023 B', '1 KiB', '1.5 KiB', '64 MiB']);
-  fc.assert(fc.property(amounts, (bytes) => Math.abs(parse(formatBytes(bytes)) - bytes) <= bytes / 100));
+  await fc.assert(fc.property(amounts, (bytes) => Math.abs(parse(formatBytes(bytes)) - bytes) <= bytes / 100));
 });
 
-test('a formatted duration is rounded down by less than 10 %', (t) => {
+test('a formatted duration is rounded down by less than 10 %', async (t) => {
   t.deepEqual([0.25, 999.4, 999.6, 4250].map(formatDuration), ['0.25 ms', '999 ms', '1 s', '4.2 s']);
   t.deepEqual([59_999, 184_000, 3_600_000, 9e7].map(formatDuration), ['59 s', '3 min 4 s', '1 h', '1 d 1 h']);
-  fc.assert(
+  await fc.assert(
     fc.property(amounts, (ms) => {
       const shown = Math.round(parse(formatDuration(ms)));
       return shown <= ms && shown >= 0.9 * ms;

@@ -77,5 +77,5 @@ export async function runClientProcess(workload: Workload): Promise<void> {
   await client.close();
   journal.close();
   reply('ended');
-  process.disconnect();
+  process.disconnect?.();
 }

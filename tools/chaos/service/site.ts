@@ -67,10 +67,7 @@ export class Site implements AsyncDisposable {
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
     const upstreams = hosts.nodes.map(({ address }) => address);
     const postgres = started.use(await PostgresServer.create({ syncs: false }));
-    const nginx = await startNginx(
-      { teardown: (stop) => started.defer(async () => void (await stop())) },
-      { upstreams },
-    );
+    const nginx = await startNginx({ teardown: (stop) => started.defer(stop) }, { upstreams });
     const proxy = `${BALANCER_HOST}:${port}`;
     const addresses = [
       ...hosts.nodes.map(({ address, listen }) => ({ listen: address, target: listen })),
@@ -144,7 +141,7 @@ export class Site implements AsyncDisposable {
   /** Resolves to true as soon as the cluster serves a write and a listing of all partitions, or to false after `waitMs`. */
   async untilServing(waitMs: number): Promise<boolean> {
     const served = Promise.withResolvers<true>();
-    for (const untilMs = performance.now() + waitMs; performance.now() < untilMs; ) {
+    for (const untilMs = performance.now() + waitMs; performance.now() < untilMs;) {
       void Promise.all([this.#operate('PUT', '/kv/probe/key', 'value'), this.#operate('GET', '/kv/probe/')]).then(
         (results) => results.every(Boolean) && served.resolve(true),
       );

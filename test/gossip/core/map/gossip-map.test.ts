@@ -52,7 +52,7 @@ function reconcile(maps: readonly GossipMap[]): void {
   for (const from of [...maps, ...maps]) for (const to of maps) if (from !== to) Array.from(transfer(from, to));
 }
 
-test('V5, V14, V15: replicas converge on the latest writes and deletions despite lost messages and aborted syncs', (t) => {
+test('V5, V14, V15: replicas converge on the latest writes and deletions despite lost messages and aborted syncs', async (t) => {
   const kinds = fc.constantFrom('set', 'set', 'delete', 'news', 'news', 'begin', 'step', 'step', 'step', 'days');
   const steps = fc.array(fc.tuple(kinds, fc.nat(2), fc.nat(99)), { maxLength: 80, size: 'max' });
   const holds = fc.property(steps, (script) => {
@@ -82,7 +82,7 @@ test('V5, V14, V15: replicas converge on the latest writes and deletions despite
         [...map.values()].every((entry) => !deleted.has(idOf(entry)) && idOf(a.get(entry.key)) === idOf(entry)),
     );
   });
-  t.notThrows(() => fc.assert(holds, { seed: 15, numRuns: 1000 }));
+  await t.notThrowsAsync(() => fc.assert(holds, { seed: 15, numRuns: 1000 }));
 });
 
 test('V15: a tombstone is dropped an hour after the deletion, even by a member that received it late', (t) => {

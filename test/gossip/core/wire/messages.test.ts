@@ -42,22 +42,22 @@ const messages = fc.oneof(
   fc.array(records, { maxLength: 2 }).map((both): wire.Message => ({ kind: 'ping', sequence: 7, records: both })),
 );
 
-test('several messages in one datagram decode to the messages that were encoded', (t) => {
-  for (const all of fc.sample(fc.array(messages), RUNS)) {
+test('several messages in one datagram decode to the messages that were encoded', async (t) => {
+  for (const all of await fc.sample(fc.array(messages), RUNS)) {
     t.deepEqual(wire.readMessages(concatBytes(all.map((message) => encode(wire.MESSAGE, message)))), all);
   }
 });
 
-test('decode rejects a truncated message', (t) => {
-  for (const [message, cut] of fc.sample(fc.tuple(messages, fc.nat()), RUNS)) {
+test('decode rejects a truncated message', async (t) => {
+  for (const [message, cut] of await fc.sample(fc.tuple(messages, fc.nat()), RUNS)) {
     const bytes = encode(wire.MESSAGE, message);
     t.is(decode(wire.MESSAGE, bytes.subarray(0, cut % bytes.length)), null);
   }
 });
 
-test('a corrupted message is either rejected or decoded to a message that re-encodes to the same bytes', (t) => {
+test('a corrupted message is either rejected or decoded to a message that re-encodes to the same bytes', async (t) => {
   let refused = 0;
-  for (const [message, at, byte] of fc.sample(fc.tuple(messages, fc.nat(), fc.nat(255)), RUNS)) {
+  for (const [message, at, byte] of await fc.sample(fc.tuple(messages, fc.nat(), fc.nat(255)), RUNS)) {
     const bytes = encode(wire.MESSAGE, message);
     bytes[at % bytes.length] = byte;
     const read = decode(wire.MESSAGE, bytes);

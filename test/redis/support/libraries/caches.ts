@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import KeyvRedis from '@keyv/redis';
 import { createCache } from 'cache-manager';
-import { Keyv } from 'keyv';
+import { Keyv, type KeyvValue } from 'keyv';
 import { pythonWith } from '../../../../tools/test/requirements.ts';
 
 const TTL_SECONDS = 600;
@@ -40,8 +40,7 @@ const valuesOf = (keys: string[], found: unknown): unknown[] => keys.map((key) =
 
 export function openKeyv(url: string): Cache {
   const keyv = new Keyv(new KeyvRedis(url));
-  const iterate: BulkCall = async (keys) =>
-    valuesOf(keys, Object.fromEntries(await Array.fromAsync(keyv.iterator?.(keyv.namespace) ?? [])));
+  const iterate: BulkCall = async (keys) => valuesOf(keys, Object.fromEntries(await Array.fromAsync(keyv.iterator())));
   return {
     write: (keys, value) => keyv.setMany(entriesOf(keys, value)),
     read: (keys) => keyv.getMany(keys),
@@ -49,7 +48,10 @@ export function openKeyv(url: string): Cache {
     close: () => keyv.disconnect(),
     calls: {
       'setMany with a TTL': ['writes', (keys) => keyv.setMany(entriesOf(keys, 'new', { ttl: 1000 * TTL_SECONDS }))],
-      getManyRaw: ['reads', async (keys) => (await keyv.getManyRaw(keys)).map((entry) => entry?.value)],
+      getManyRaw: [
+        'reads',
+        async (keys) => (await keyv.getManyRaw(keys)).map((entry) => (entry as KeyvValue<string> | undefined)?.value),
+      ],
       iterator: ['reads', iterate],
       hasMany: ['lists', (keys) => keyv.hasMany(keys).then((found) => keys.filter((_, index) => found[index]))],
       deleteMany: ['deletes', (keys) => keyv.deleteMany(keys)],
@@ -58,6 +60,7 @@ export function openKeyv(url: string): Cache {
 }
 
 export function openCacheManager(url: string): Cache {
+  // @ts-expect-error: cache-manager 7 works with Keyv 6, but declares its stores with the types of Keyv 5.
   const cache = createCache({ stores: [new Keyv({ store: new KeyvRedis(url) })] });
   return {
     write: (keys, value) => cache.mset(entriesOf(keys, value)),

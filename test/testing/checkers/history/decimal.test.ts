@@ -27,9 +27,9 @@ test('toDecimal rejects anything but a non-negative integer in canonical form an
   }
 });
 
-test('compareDecimals orders decimal strings numerically', (t) => {
+test('compareDecimals orders decimal strings numerically', async (t) => {
   const number = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
-  t.notThrows(() =>
+  await t.notThrowsAsync(() =>
     fc.assert(
       fc.property(number, number, (a, b) => {
         const sign = a < b ? -1 : a > b ? 1 : 0;

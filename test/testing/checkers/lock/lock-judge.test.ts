@@ -15,12 +15,12 @@ const options: fc.Arbitrary<LockGeneratorOptions> = fc.record({
   lostShare: fc.constantFrom(0, 0.05, 0.3),
 });
 
-test('the checker accepts random histories of a correct lock service', (t) => {
+test('the checker accepts random histories of a correct lock service', async (t) => {
   const property = fc.property(options, (generated) => {
     const { verdict, violations } = judgeHistory(linesOf(generateLockHistory(generated)));
     t.is(verdict, 'linearizable', violations[0]?.why);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test('the checker rejects a history in which a lock is granted while another session holds it', (t) => {

@@ -23,7 +23,7 @@ test('the set of visited search states distinguishes states that contain Infinit
     t.true(seen.add([field]), `${field}`);
 });
 
-test('the set of visited search states agrees with a built-in Set for random sequences of additions', (t) => {
+test('the set of visited search states agrees with a built-in Set for random sequences of additions', async (t) => {
   const steps = fc.array(fc.record({ toggled: fc.nat(30), state: fc.nat(3) }), { maxLength: 500 });
   const property = fc.property(steps, (taken) => {
     const seen = new ConfigurationSet();
@@ -37,5 +37,5 @@ test('the set of visited search states agrees with a built-in Set for random seq
       plain.add(name);
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

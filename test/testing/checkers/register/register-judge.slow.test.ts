@@ -21,12 +21,12 @@ const options: fc.Arbitrary<GeneratorOptions> = fc.record({
   ),
 });
 
-test('the checker accepts random histories of a correct register', (t) => {
+test('the checker accepts random histories of a correct register', async (t) => {
   const property = fc.property(options, (generated) => {
     const { verdict, violations } = judgeHistory(linesOf([...generateHistory(generated)]));
     t.is(verdict, 'linearizable', violations[0]?.why);
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test('the checker accepts a correct history of 128 clients on one key, with and without key revisions', (t) => {
@@ -51,17 +51,17 @@ function withRead(history: readonly Written[], chosen: number, v: string): reado
   return history.map((written) => (written === read ? { ...written, o: { ...written.o, v } } : written));
 }
 
-test('the checker rejects a history in which a read returns a value that was never written', (t) => {
+test('the checker rejects a history in which a read returns a value that was never written', async (t) => {
   const property = fc.property(options, fc.nat(), (generated, chosen) => {
     const history = withRead([...generateHistory(generated)], chosen, 'impossible');
     if (history === null) return;
     const [violation] = judgeHistory(linesOf(history)).violations;
     t.true(violation?.rule === 'phantom-value' || violation?.rule === 'version-mismatch', violation?.rule);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test('the checker rejects a single-client history in which a read returns a value other than the latest', (t) => {
+test('the checker rejects a single-client history in which a read returns a value other than the latest', async (t) => {
   const alone = options.map((generated) => ({ ...generated, clients: 1, unknownShare: 0 }));
   const property = fc.property(alone, fc.nat(), fc.nat(), (generated, chosen, other) => {
     const history = [...generateHistory(generated)];
@@ -71,7 +71,7 @@ test('the checker rejects a single-client history in which a read returns a valu
     if (changed === null || JSON.stringify(changed) === JSON.stringify(history)) return;
     t.is(judgeHistory(linesOf(changed)).verdict, 'violation');
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test('the checker shrinks a violation in a 5,000-operation history to a counterexample of at most six operations', (t) => {

@@ -35,12 +35,12 @@ function isRight(left: readonly Operation[], elements: ReadonlySet<string>, now:
   });
 }
 
-test('the checker agrees with an exhaustive search on small random histories of a set', (t) => {
+test('the checker agrees with an exhaustive search on small random histories of a set', async (t) => {
   const property = fc.property(fc.array(operation, { minLength: 1, maxLength: 6 }), (written) => {
     const lines = linesOf(written);
     const able = readHistory(lines, 'tiny').operations.filter(({ outcome }) => outcome !== 'fail');
     const { verdict } = judgeHistory(lines);
     t.is(verdict, isRight(able, new Set(), Number.NEGATIVE_INFINITY) ? 'linearizable' : 'violation');
   });
-  fc.assert(property, { numRuns: Number(process.env.KV_JUDGE_RUNS ?? 3000) });
+  await fc.assert(property, { numRuns: Number(process.env.KV_JUDGE_RUNS ?? 3000) });
 });
