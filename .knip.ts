@@ -2,20 +2,16 @@
 import { existsSync, readFileSync } from 'node:fs';
 
 const manifest = (path: string) => JSON.parse(readFileSync(new URL(path, import.meta.url), 'utf8'));
-const { scripts } = manifest('package.json');
-/** These packages of tools/dev are run as programs, loaded through createRequire, or found by the compiler. */
-const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|sqlite3|@types\/.*)$/;
+/** These packages of tools/dev are run as programs or found by the compiler. */
+const NOT_IMPORTED = /^(@biomejs\/biome|knip|sqlite3|@types\/.*)$/;
 /**
  * The root package's files import the packages of tools/dev, which knip would report as unlisted. If one of them is no
  * longer imported, knip's hint to remove it from `ignoreDependencies` fails the run.
  */
 const devPackages = Object.keys(manifest('tools/dev/package.json').devDependencies).filter((name) => !NOT_IMPORTED.test(name));
-/** knip does not understand `exec node FILE`, so the programs of the scripts are listed for it. */
-const programs = Object.values(scripts).join(' ').match(/(?:tools|native-free-bench)\/\S+\.ts/g) ?? [];
 
 const root = {
   entry: [
-    ...programs,
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
     'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
@@ -39,8 +35,8 @@ const root = {
     'tools/public-types/record.ts',
   ],
   project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/{apps,nest}/**', '!tools/docs/**'],
-  // The first three are loaded through a path in node_modules.
-  ignoreDependencies: ['rollup-plugin-dts', 'rollup', 'wasmoon-lua5.1', ...devPackages],
+  // The first two are loaded through a path in node_modules.
+  ignoreDependencies: ['rollup-plugin-dts', 'rollup', ...devPackages],
 };
 
 export default {

@@ -7,6 +7,7 @@
  * each replica computes its digest when it gets there.
  */
 
+import { maxBigInt } from '../../base/int64.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
@@ -186,7 +187,7 @@ function digestsOf(replies: readonly Reply[]): ReplicaDigest[] {
 }
 
 function furthestRevision(replies: readonly Reply[]): bigint {
-  return digestsOf(replies).reduce((most, { revision }) => (revision > most ? revision : most), 0n);
+  return digestsOf(replies).reduce((most, { revision }) => maxBigInt(most, revision), 0n);
 }
 
 function reasonOf(replies: readonly Reply[]): string | null {

@@ -10,6 +10,7 @@
  */
 
 import { highU32, lowU32 } from '../../base/bytes.ts';
+import { maxBigInt } from '../../base/int64.ts';
 
 const UNTIL_BITS = 40n;
 const UNTIL_MASK: bigint = (1n << UNTIL_BITS) - 1n;
@@ -74,7 +75,7 @@ export class LeaseBoard {
   /** Extends the lease to `untilMs`, unless the attachment that `stamp` identifies has ended. */
   renew(partition: number, stamp: bigint, untilMs: number): void {
     const until = this.#toSharedTime(untilMs);
-    this.#change(partition, stamp, (current) => (until > current ? until : current));
+    this.#change(partition, stamp, (current) => maxBigInt(current, until));
   }
 
   /**
@@ -84,7 +85,7 @@ export class LeaseBoard {
   affirm(partition: number, untilMs: number): void {
     const stamp = this.stamp(partition);
     const until = this.#toSharedTime(untilMs);
-    this.#change(partition, stamp, (current) => (until > current ? until : current), FORGOTTEN);
+    this.#change(partition, stamp, (current) => maxBigInt(current, until), FORGOTTEN);
   }
 
   /** Records that the primary no longer has the attachment that `stamp` identifies. */

@@ -194,8 +194,7 @@ export class PartitionPrimary {
    */
   logTimeMs(): number {
     const now = Math.floor(this.#epochStartLogMs + this.#context.nowMs - this.#epochStartMs);
-    const { lastTimeMs } = this.replica.core;
-    return now > lastTimeMs ? now : lastTimeMs;
+    return Math.max(now, this.replica.core.lastTimeMs);
   }
 
   /**
@@ -500,8 +499,7 @@ export class PartitionPrimary {
     const { keys } = operationOfEntry(kind) as OperationRow;
     if (keys === null || keys.checksExpiry) this.#expireIfDue(bytes, start + WRITE_KEY, keyEnd);
     else
-      for (const key = keys.keysIn(bytes, keyEnd, end); key.next(); )
-        this.#expireIfDue(bytes, key.keyStart, key.keyEnd);
+      for (const key = keys.keysIn(bytes, keyEnd, end); key.next();) this.#expireIfDue(bytes, key.keyStart, key.keyEnd);
     if (this.writable) return true;
     // No write follows that would replicate these entries, and the next epoch starts only after they are committed.
     this.changed();

@@ -44,7 +44,9 @@ const sum: Aggregate = (total, score) => zeroIfNaN(total + score);
  */
 const AGGREGATES: ReadonlyMap<string, Aggregate> = new Map([
   ['sum', sum],
+  // biome-ignore lint/complexity/useMathMinMax: Math.min treats NaN and -0 differently.
   ['min', (total, score) => (score < total ? score : total)],
+  // biome-ignore lint/complexity/useMathMinMax: Math.max treats NaN and -0 differently.
   ['max', (total, score) => (score > total ? score : total)],
 ]);
 const DEFAULTS: Readonly<Options> = { weights: [], aggregate: sum, hasScores: false, limit: Number.POSITIVE_INFINITY };

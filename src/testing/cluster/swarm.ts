@@ -287,5 +287,5 @@ export function spread(random: Prng, low: number, high: number): number {
   for (let at = low; at * 2 <= high; at *= 2) doublings += 1;
   let value = low * (1 + random.float());
   for (let step = random.below(doublings + 1); step > 0; step -= 1) value *= 2;
-  return value > high ? high : value;
+  return Math.min(value, high);
 }

@@ -78,8 +78,8 @@ export class SimLink {
 
   /** Reserves bandwidth for `bytes` bytes sent at `nowMs`, and returns their arrival time. */
   arrivalMs(nowMs: number, bytes: number): number {
-    const startMs = nowMs > this.#busyUntilMs ? nowMs : this.#busyUntilMs;
-    const slower = this.slowness < SLOWER_BYTES_MAX ? this.slowness : SLOWER_BYTES_MAX;
+    const startMs = Math.max(nowMs, this.#busyUntilMs);
+    const slower = Math.min(this.slowness, SLOWER_BYTES_MAX);
     this.#busyUntilMs = startMs + (bytes / this.quality.bytesPerMs) * slower;
     return this.#busyUntilMs + this.latencyMs();
   }

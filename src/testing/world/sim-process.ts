@@ -61,7 +61,8 @@ export class SimProcess {
     const random = world.random(`timers of ${this.name}`);
     return {
       after: (afterMs, run) => {
-        const ownMs = afterMs >= TIMER_MS_MIN ? afterMs : TIMER_MS_MIN;
+        // As in Node.js, a delay of NaN is the shortest delay.
+        const ownMs = Math.max(afterMs || 0, TIMER_MS_MIN);
         const event = world.schedule(this, ownMs / machine.rate + random.float() * timersLateMs, run);
         event.isTimer = true;
         return event;

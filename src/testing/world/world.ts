@@ -100,7 +100,7 @@ export class World {
    * itself.
    */
   schedule(process: SimProcess | null, afterMs: number, run: () => void): SimEvent {
-    const event = new SimEvent(this.nowMs + (afterMs > 0 ? afterMs : 0), ++this.#lastId, process, run);
+    const event = new SimEvent(this.nowMs + Math.max(afterMs || 0, 0), ++this.#lastId, process, run);
     this.#heap.push(event);
     return event;
   }

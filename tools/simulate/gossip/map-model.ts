@@ -2,6 +2,7 @@
  * A reference model of the last-writer-wins map that the gossip protocol replicates. It checks the changes that members
  * report against the writes that were made. Every written value is unique.
  */
+import { maxBigInt } from '../../../src/base/int64.ts';
 import type { Change } from '../../../src/gossip/core/ports.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { type SimMember, textOf, type Watcher } from './sim-member.ts';
@@ -126,7 +127,7 @@ export class MapModel implements Watcher {
 }
 
 function newestOf(writes: readonly Write[]): bigint {
-  return writes.reduce((newest, { stamp }) => (stamp > newest ? stamp : newest), 0n);
+  return writes.reduce((newest, { stamp }) => maxBigInt(newest, stamp), 0n);
 }
 
 function stampOf({ timeMs, counter, writer }: Change): bigint {
