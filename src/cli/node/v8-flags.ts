@@ -2,9 +2,8 @@
  * Tunes the garbage collector and the compilers of a `keyval-node` process. A program that embeds a node is not
  * affected.
  *
- * The V8 version in Node.js 24 lets up to 128 MiB of short-lived buffers (large values, TLS, HTTP bodies) accumulate
- * before a scavenge. It counts them against the old generation, whose limit grows by only about 10 MiB at a time, so it
- * marks the entire heap several times per second.
+ * The V8 version in Node.js 26 counts short-lived buffers (large values, TLS, HTTP bodies) against the old generation,
+ * whose limit grows only a little at a time, so it marks the entire heap several times per second.
  *
  * This V8 version rereads these flags whenever it uses them, so they are safe to change at run time. Other versions are
  * not tuned.
@@ -12,27 +11,18 @@
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { systemTimers } from '../../io/process/clock.ts';
 
-const AFFECTED_V8 = '13.6.';
-
-const GC_FLAGS: Readonly<Record<string, number>> = {
-  // V8 derives its limit for new buffers from this value, so 4 triggers a scavenge after 16 MiB of them. The young
-  // generation of this thread already exists and keeps its size.
-  '--scavenger-max-new-space-capacity-mb': 4,
-  // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
-  '--heap-growing-percent': 100,
-};
+const TUNED_V8 = '14.6.';
 
 /**
- * The V8 flags of a running node. They reduce compilation, which with V8's defaults takes up to a third of a node's CPU
- * time in its first minute at a moderate load.
+ * The V8 flags of a running node. They reduce full collections and compilation. With V8's defaults, compilation took up
+ * to a third of a node's CPU time in its first minute at a moderate load, measured on Node.js 24.
  */
 const FLAGS: Readonly<Record<string, number>> = {
-  ...GC_FLAGS,
+  // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
+  '--heap-growing-percent': 100,
   // TurboFan's work pays off only after far more than the default 3,000 calls. V8 multiplies this value by the size of
   // a function, up to 60 KiB, and the product must fit into 31 bits.
   '--invocation-count-for-turbofan': 30_000,
-  // Maglev would otherwise compile functions of up to 460 bytes again for each of their callers.
-  '--max-maglev-inlined-bytecode-size': 100,
   // A request passes through many small functions. This budget repays its compilation within a node's first 500,000
   // mixed calls. A higher one does not, and each new kind of request then delays other clients.
   '--max-inlined-bytecode-size-cumulative': 3000,
@@ -40,9 +30,9 @@ const FLAGS: Readonly<Record<string, number>> = {
 
 /**
  * The V8 flags while a node loads its keys. V8 counts the growing key table against the old generation, so letting the
- * heap grow further saves a full collection for about every 20 MiB of keys.
+ * heap grow further saves about two thirds of the full collections.
  */
-const LOADING_FLAGS: Readonly<Record<string, number>> = { ...GC_FLAGS, '--heap-growing-percent': 400 };
+const LOADING_FLAGS: Readonly<Record<string, number>> = { '--heap-growing-percent': 400 };
 /** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
@@ -56,7 +46,7 @@ const SEMI_SPACE_CHECK_MS = 250;
  * overridden.
  */
 export function v8Flags(v8Version: string, execArgv: readonly string[], isLoading = false): string[] {
-  if (!v8Version.startsWith(AFFECTED_V8)) return [];
+  if (!v8Version.startsWith(TUNED_V8)) return [];
   return Object.entries(isLoading ? LOADING_FLAGS : FLAGS)
     .filter(([name]) => !execArgv.some((given) => given.replaceAll('_', '-').split('=')[0] === name))
     .map(([name, value]) => `${name}=${value}`);
@@ -85,13 +75,13 @@ export function tuneV8During(startUp: Promise<void>): void {
 }
 
 /**
- * Limits the young generation. At its default of 128 MiB, it takes much of a small node's size, and a collection pauses
- * the node for over 100 ms while thousands of clients connect. Its maximum size cannot be changed at run time, so this
- * function turns its growth off, and on again if V8 has shrunk it.
+ * Limits the young generation. At its default of 64 MiB, it takes much of a small node's size, and a collection causes
+ * a long pause while thousands of clients connect. Its maximum size cannot be changed at run time, so this function
+ * turns its growth off, and on again if V8 has shrunk it.
  */
 export function limitYoungGeneration(): void {
   const isSetByUser = /semi.space/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
-  if (isSetByUser || !process.versions.v8.startsWith(AFFECTED_V8)) return;
+  if (isSetByUser || !process.versions.v8.startsWith(TUNED_V8)) return;
   let mayGrow = true;
   const check = (): void => {
     const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
