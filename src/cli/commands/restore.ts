@@ -199,15 +199,15 @@ async function writeStore(job: RestoreJob, values: Values): Promise<Result> {
   return { contents, matching: restored + expired, document, text, exitCode: ExitCode.ok };
 }
 
-const AFFECTED_V8 = '13.6.';
+const AFFECTED_V8 = '14.6.';
 /** The workaround applies if V8's total heap limit, for both generations together, is below this size. */
 const SMALL_HEAP_BYTES: number = 512 * 1024 * 1024;
 
 /**
  * Works around a V8 slowdown when a restore runs with a low heap limit, such as `--max-old-space-size=96`. A restore
- * retains about 15 MiB regardless of the file size, but its many short-lived requests make the V8 of Node.js 24 grow
- * the young generation to 128 MiB. Once the old generation is too small to absorb the young one, V8 runs a full
- * collection instead of every scavenge, which quadruples the CPU time.
+ * retains about 15 MiB regardless of the file size, but its many short-lived requests make the V8 of Node.js 26 grow
+ * the young generation. Once the old generation is too small to absorb the young one, V8 runs full collections instead
+ * of scavenges, which costs at least a quarter more CPU time.
  *
  * This function stops the young generation from growing. The affected V8 version rereads the flag each time, so it can
  * be set at run time.
