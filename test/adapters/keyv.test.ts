@@ -28,10 +28,12 @@ for (const [version, create] of [
     const keyv = create(new KeyvalStore(kv, { prefix: `ttl${version}` }));
     await keyv.set('a', 1, 600_000);
     await keyv.setMany([{ key: 'b', value: 1, ttl: 600_000 }]);
-    await keyv.set('c', 1, 0);
+    await keyv.set('c', 1);
+    await keyv.set('d', 1, 0);
     const entries = await Array.fromAsync(kv.range({ prefix: `ttl${version}/` }));
     const minutes = entries.map(({ ttlMs }) => ttlMs && Math.ceil(ttlMs / 300_000) * 5);
-    t.deepEqual(minutes, [10, 10, null]);
+    // A TTL of 0 means no expiry to Keyv 5, and an expired entry to Keyv 6.
+    t.deepEqual(minutes, version === 5 ? [10, 10, null, null] : [10, 10, null]);
   });
 
   test(`Keyv ${version}: clear() affects only its own namespace`, async (t) => {
