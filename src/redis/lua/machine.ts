@@ -95,7 +95,7 @@ export class Machine {
   /** Resets the interpreter, also if an exception has abandoned it in the middle of a call. */
   restore(image: Image): void {
     for (const { address, bytes } of image) this.#bytes.set(bytes, address);
-    this.c.stackRestore(this.c.emscripten_stack_get_base());
+    this.c._emscripten_stack_restore(this.c.emscripten_stack_get_base());
     this.#hasReserve = false;
   }
 

@@ -23,8 +23,8 @@ export interface CApi {
   emscripten_stack_init(): void;
   emscripten_stack_get_base(): number;
   emscripten_stack_get_end(): number;
-  stackSave(): number;
-  stackRestore(pointer: number): void;
+  emscripten_stack_get_current(): number;
+  _emscripten_stack_restore(pointer: number): void;
   setThrew(threw: number, value: number): void;
   malloc(bytes: number): number;
   realloc(pointer: number, bytes: number): number;
@@ -94,18 +94,17 @@ export function instantiate(module: WasmModule, memoryBytes: number, onHeapFull:
     emscripten_resize_heap: onHeapFull,
     // The C library reads the environment at its start. A non-zero result reports a failure.
     environ_sizes_get: () => 1,
-    emscripten_memcpy_js: (to: number, from: number, length: number) => void bytes.copyWithin(to, from, from + length),
     _emscripten_throw_longjmp: () => {
       throw LONG_JUMP;
     },
     invoke_vii: (pointer: number, first: number, second: number) => {
-      const stack = c.stackSave();
+      const stack = c.emscripten_stack_get_current();
       try {
         table.get(pointer)(first, second);
       } catch (error) {
         // Any other exception passes through every `pcall` of the script.
         if (error !== LONG_JUMP) throw error;
-        c.stackRestore(stack);
+        c._emscripten_stack_restore(stack);
         c.setThrew(1, 0);
       }
     },
@@ -118,7 +117,6 @@ export function instantiate(module: WasmModule, memoryBytes: number, onHeapFull:
   const c = new WebAssembly.Instance(module, imports).exports as CApi;
   const table = c.__indirect_function_table;
   c.memory.grow(Math.ceil((memoryBytes - c.memory.buffer.byteLength) / 65536));
-  const bytes = new Uint8Array(c.memory.buffer);
   c.emscripten_stack_init();
   c.__wasm_call_ctors();
   return c;

@@ -25,6 +25,6 @@ test('another version of the Lua interpreter is rejected, although it contains t
   writeFileSync(file, Buffer.concat([original, Buffer.of(0, 1, 0)]));
   cpSync(new URL('../../../src/io/lua/wasm-file.ts', import.meta.url), join(folder, 'wasm-file.mts'));
   await t.throwsAsync(promisify(execFile)(process.execPath, [join(folder, 'wasm-file.mts')]), {
-    message: /has the SHA-256 [0-9a-f]{64}, expected cba969b9.*install wasmoon-lua5\.1 1\.18\.10/,
+    message: /has the SHA-256 [0-9a-f]{64}, expected 8293dd63.*install wasmoon-lua5\.1 1\.18\.13/,
   });
 });
