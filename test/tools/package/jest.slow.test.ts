@@ -36,8 +36,12 @@ test.before('install NestJS, Jest and the tarball', async (t) => {
 
 test.after.always(() => rmSync(app, { recursive: true, force: true }));
 
-for (const flag of ['', '--experimental-vm-modules'])
-  test.serial(`the tests of a NestJS project pass under Jest with ${flag || 'no flag'}, and Jest exits`, async (t) => {
+// NestJS consists of ES modules, which Jest loads only with the flag. The tests in sandbox.spec.ts do not use NestJS.
+for (const { subject, flag, files, numPassedTests } of [
+  { subject: 'the tests of a NestJS project', flag: '--experimental-vm-modules', files: [], numPassedTests: 10 },
+  { subject: 'the tests that use keyval without NestJS', flag: '', files: ['sandbox'], numPassedTests: 6 },
+])
+  test.serial(`${subject} pass under Jest with ${flag || 'no flag'}, and Jest exits`, async (t) => {
     t.timeout(TIMEOUT_MS);
     using certificates = new Certificates();
     const node = await readyNode(t);
@@ -50,9 +54,10 @@ for (const flag of ['', '--experimental-vm-modules'])
       CA_FILE: certificates.options.tlsCa,
     };
     // Jest would kill a worker process that has open handles. Without workers, they prevent it from exiting.
-    const args = ['--runInBand', '--json', '--testTimeout=100000'];
+    const args = ['--runInBand', '--json', '--testTimeout=100000', ...files];
     const { stdout } = await run('jest', args, { cwd: app, env, timeout: TIMEOUT_MS / 2 });
-    t.like(JSON.parse(stdout), { success: true, numPassedTests: 10 });
+    t.like(JSON.parse(stdout), { success: true, numPassedTests });
+    if (files.length > 0) return;
     await using kv = await node.client();
     t.is(await kv.get('{report}.text'), 'from Jest');
   });
