@@ -1,6 +1,6 @@
 /** Runs `@keyv/test-suite` against the Keyv adapter. The suite needs vitest, so it runs in a child process. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -21,11 +21,20 @@ test('the Keyv adapter passes @keyv/test-suite', async (t) => {
     server: { deps: { external: [join(root, 'src')] } },
   };
   writeFileSync(config, `export default ${JSON.stringify({ root, cacheDir: folder, test: settings })};`);
-  const args = [join(root, 'node_modules/vitest/vitest.mjs'), 'run', '--config', config, '--reporter=json'];
+  const report = join(folder, 'report.json');
+  const args = [
+    join(root, 'node_modules/vitest/vitest.mjs'),
+    'run',
+    '--config',
+    config,
+    '--reporter=json',
+    '--outputFile',
+    report,
+  ];
   const { stdout, stderr, code } = await promisify(execFile)(process.execPath, args, {
     env: { ...process.env, KEYVAL_ENDPOINTS: address },
   }).catch((error) => error);
   t.is(code, undefined, stdout + stderr);
-  const { numTotalTests, numPassedTests } = JSON.parse(stdout);
+  const { numTotalTests, numPassedTests } = JSON.parse(readFileSync(report, 'utf8'));
   t.deepEqual({ numTotalTests, numPassedTests }, { numTotalTests: 42, numPassedTests: 42 });
 });

@@ -1,6 +1,6 @@
 /** Reads the arguments, variables and mounts of containers from examples/ and from docs/operations/deployment.md. */
 import { parseArgs } from 'node:util';
-import { loadAll } from 'js-yaml';
+import { CORE_SCHEMA, loadAll, mergeTag } from 'js-yaml';
 import { codeBlocks, readText } from '../../helpers/manual.ts';
 import type { Environment } from './container-network.ts';
 
@@ -36,6 +36,11 @@ export interface StatefulSet {
   };
 }
 
+/** Returns the documents in `text`. Compose and Kubernetes support merge keys (`<<`). */
+function parseYaml(text: string): unknown[] {
+  return loadAll(text, { schema: CORE_SCHEMA.withTags(mergeTag) });
+}
+
 /** Returns the variables that the Containerfile sets for keyval. */
 export function imageEnvironment(): Environment {
   const settings = readText('examples/Containerfile').matchAll(/^(?:ENV)? +(KEYVAL_\w+)=(\S+)/gm);
@@ -43,12 +48,12 @@ export function imageEnvironment(): Environment {
 }
 
 export function composeServices(): [name: string, service: ComposeService][] {
-  const [file] = loadAll(readText('examples/compose.yaml')) as [{ services: Record<string, ComposeService> }];
+  const [file] = parseYaml(readText('examples/compose.yaml')) as [{ services: Record<string, ComposeService> }];
   return Object.entries(file.services);
 }
 
 export function statefulSet(): StatefulSet {
-  const documents = loadAll(readText('examples/statefulset.yaml')) as StatefulSet[];
+  const documents = parseYaml(readText('examples/statefulset.yaml')) as StatefulSet[];
   return documents.find(({ kind }) => kind === 'StatefulSet') as StatefulSet;
 }
 
@@ -71,7 +76,7 @@ export function tlsVariables(): Environment {
   const block = codeBlocks('docs/operations/deployment.md').find(
     ({ language, code }) => language === 'yaml' && /_TLS_/.test(code),
   );
-  const [variables] = loadAll(block?.code ?? '') as [Variable[]];
+  const [variables] = parseYaml(block?.code ?? '') as [Variable[]];
   return Object.fromEntries(variables.map(({ name, value = '' }) => [name, value]));
 }
 
