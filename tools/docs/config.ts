@@ -41,7 +41,8 @@ export function configOf(sidebar: DefaultTheme.SidebarItem[], index: string): Us
     themeConfig: { sidebar, outline: [2, 3], search: { provider: 'local', options: searchOptionsOf(index) } },
     // Images are copied instead of bundled, so that their addresses stay relative.
     vue: { template: { transformAssetUrls: { tags: { img: [] } } } },
-    vite: { plugins: [browserBuild] },
+    // Vite's default target includes Safari 14, for which esbuild cannot transform destructuring.
+    vite: { plugins: [browserBuild], build: { target: 'es2020' } },
     transformHtml: (html, _, { page }) => makePortable(html, page),
   };
 }
