@@ -129,9 +129,12 @@ export class ExportTarget {
   async close(isComplete: boolean): Promise<void> {
     const output = this.#output;
     if (!(output instanceof FileOutput)) return;
-    if (isComplete) await output.complete();
-    else await output.rollBack().then(() => output.file.sync());
-    await output.file.close();
+    try {
+      if (isComplete) await output.complete();
+      else await output.rollBack().then(() => output.file.sync());
+    } finally {
+      await output.file.close();
+    }
     if (isComplete) await removeFile(progressPathOf(output.path));
   }
 }

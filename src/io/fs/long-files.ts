@@ -108,11 +108,14 @@ export class GrowingFile {
 
   /** Opens a file and truncates it to `length` bytes. If `length` is 0, the file is created if necessary. */
   static async open(path: string, length: number): Promise<GrowingFile> {
+    let handle: FileHandle | undefined;
     try {
-      const handle = await open(path, length === 0 ? 'w' : 'r+');
+      handle = await open(path, length === 0 ? 'w' : 'r+');
       await handle.truncate(length);
       return new GrowingFile(path, handle, length);
     } catch (cause) {
+      // Node.js throws an uncaught error if it collects an open handle.
+      await handle?.close().catch(() => undefined);
       throw failed('write', path, cause);
     }
   }

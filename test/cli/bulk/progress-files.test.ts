@@ -23,8 +23,9 @@ test('a resumed export continues after the last complete partition and removes i
   await first.append(Buffer.from('two\nthr'));
   t.true(await first.rollBack());
   t.is(readFileSync(`${file}.partial`, 'utf8'), 'one\n');
-  await first.append(Buffer.from('two\n'));
-  appendFileSync(`${file}.partial`, 'torn');
+  await first.close(false);
+  // A crash would have left the start of the next partition in the file.
+  appendFileSync(`${file}.partial`, 'two\ntorn');
   const again = await ExportTarget.open(file, fresh, resume);
   t.like(again.before, { partitions: 1, rows: 1, bytes: 4 });
   t.is(readFileSync(`${file}.partial`, 'utf8'), 'one\n');
