@@ -72,6 +72,8 @@ needs('dpkg').serial('the packaged program serves WebSocket and the dashboard, a
     const node = await startNode({ port: 0, logLevel: 'silent', data: 'none', new: true });
     const kv = await connect('ws://' + node.address);
     await kv.put('greeting', 'hello');
+    // ws itself loads bufferutil only if Node.js has no masking function.
+    await import('bufferutil');
     console.log(await kv.get('greeting'), process.report.getReport().sharedObjects.some((path) => /bufferutil/.test(path)));
     console.log((await fetch('http://' + node.address + '/ui/app.js')).status);
     await kv.close();
