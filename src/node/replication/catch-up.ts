@@ -172,6 +172,17 @@ export class CatchUp {
     return linked && !partition.ended && follower.state === FollowerState.needsSnapshot;
   }
 
+  /**
+   * Returns whether the transfer may take its next step, and ends it if it is obsolete. A follower that reconnects can
+   * need the snapshot again before the next tick, and nothing would resume a transfer that had only skipped its step.
+   */
+  #continueOrEnd(transfer: Transfer): boolean {
+    if (!this.#sending.has(transfer) || transfer.sentAll) return false;
+    if (this.#isWanted(transfer)) return true;
+    this.#end(transfer);
+    return false;
+  }
+
   #startTransfer(partition: PartitionPrimary, follower: Follower): void {
     if (follower.state !== FollowerState.needsSnapshot || this.#isBusy) return;
     const peer = this.#context.members.peerOf(follower.member);
@@ -231,7 +242,7 @@ export class CatchUp {
   /** Compares the keys with the follower's base copy, one step per event-loop turn, and then starts sending. */
   #prepareSoon(transfer: Transfer): void {
     this.#context.ports.timers.atTurnEnd(() => {
-      if (!this.#sending.has(transfer) || !this.#isWanted(transfer)) return;
+      if (!this.#continueOrEnd(transfer)) return;
       transfer.snapshot.prepare();
       transfer.progressAtMs = this.#context.touch();
       transfer.pace.onProgress();
@@ -264,7 +275,7 @@ export class CatchUp {
     transfer.pause ??= this.#context.ports.timers.after(pauseMs, () => {
       transfer.pause = null;
       this.#context.touch();
-      if (this.#isWanted(transfer)) this.#send(transfer);
+      if (this.#continueOrEnd(transfer)) this.#send(transfer);
     });
   }
 
@@ -386,7 +397,7 @@ export class CatchUp {
     transfer.taken += 1;
     if (!transfer.window.isLong) return this.#sendSoon(transfer);
     for (const other of this.#sending)
-      if (other.window === transfer.window && !other.snapshot.isPreparing && this.#isWanted(other))
+      if (other.window === transfer.window && !other.snapshot.isPreparing && this.#continueOrEnd(other))
         this.#sendSoon(other);
   }
 

@@ -1,6 +1,8 @@
 /** The speed of snapshot transfers on long and on thin links (H8). All times are simulated. */
 
 import zlib from 'node:zlib';
+import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import { type Follower, FollowerState } from '../../../src/replication/follower.ts';
 import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf } from '../support/coordination.ts';
@@ -48,6 +50,30 @@ scenario('H8: a catch-up fills a thin link without building up a long queue', se
   t.true(bytesPerMs > 1400, `${bytesPerMs} bytes per ms`);
   t.true(roundTripMs < 250, `${roundTripMs} ms`);
 });
+
+scenario(
+  'H8: a snapshot does not stall if its follower reconnects while a slice is acknowledged',
+  { ...setupWith(100_000), partitions: 1 },
+  async (t, c) => {
+    const { context, dataPlane } = nodeOf(c.primary);
+    const received = dataPlane.catchUp.received.bind(dataPlane.catchUp);
+    let replies = 0;
+    dataPlane.catchUp.received = (peer, ...frame) => {
+      const { primary } = context.primaries[0] as PartitionPrimary;
+      const follower = primary.follower(peer.slot) as Follower;
+      if (follower.snapshotAt < 0 || ++replies > 1) return received(peer, ...frame);
+      // A new control link resets the follower's state, and its announcement restores it before the next tick.
+      primary.resend(follower);
+      const isValid = received(peer, ...frame);
+      follower.state = FollowerState.needsSnapshot;
+      return isValid;
+    };
+    const { bytesPerMs } = await catchUp(c);
+    t.true(replies > 1);
+    t.true(bytesPerMs > 4000, `${bytesPerMs} bytes per ms`);
+    t.deepEqual(c.logged('snapshot given up'), []);
+  },
+);
 
 scenario(
   'H8: a snapshot that would fill the send buffer of a long link is compressed',
