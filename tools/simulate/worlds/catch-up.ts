@@ -3,6 +3,7 @@
  * small part of a link, and a backup pauses or restarts. It must soon be in sync again, and no write may fail.
  */
 import { BLOCK_BYTES_MAX } from '../../../src/base/arena.ts';
+import { isNeeded } from '../../../src/cluster/aside.ts';
 import type { MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { FRAGMENT_BYTES, INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -104,21 +105,32 @@ class CatchUpPhase extends LoadPhase {
     return target.filter((slot) => isr.includes(slot) || !full.some((seat) => this.slotOf(seat) === slot));
   }
 
-  /** Checks every assigned replica, because one that is set aside follows from outside the in-sync set (H29). */
+  /**
+   * Checks every assigned replica, because one that is set aside follows from outside the in-sync set. No write waits
+   * for such a replica unless the partition needs it (H29), so it has until the second limit if it is gaining.
+   */
   async #mustRejoin(): Promise<void> {
     const entry = (): MapPartition => this.map.partitions[this.partition] as MapPartition;
     const nameOf = (slot: number): string =>
       `the replica of partition ${this.partition} on ${this.map.members[slot]?.address}`;
+    const matchOf = (slot: number): number => this.primary?.primary.follower(slot)?.match ?? 0;
+    const backlogOf = (slot: number): number => (this.primary?.primary.commit ?? 0) - matchOf(slot);
+    const backlogs = new Map(entry().target.map((slot) => [slot, backlogOf(slot)]));
+    const isGainingUnpaced = (slot: number): boolean =>
+      !isNeeded(this.map, entry(), slot) && matchOf(slot) > 0 && backlogOf(slot) < (backlogs.get(slot) ?? 0);
     let earlierCommit = Number.POSITIVE_INFINITY;
-    const lag = (): string | null => {
+    const lag = (hasMoreTime: (slot: number) => boolean): string | null => {
       const { primary } = this.primary ?? {};
       if (primary === undefined) return `partition ${this.partition} has no primary`;
-      const matchOf = (slot: number): number => primary.follower(slot)?.match ?? 0;
-      const late = this.#awaited(entry()).find((slot) => slot !== entry().primary && matchOf(slot) < earlierCommit);
+      const late = this.#awaited(entry()).find(
+        (slot) => slot !== entry().primary && matchOf(slot) < earlierCommit && !hasMoreTime(slot),
+      );
       earlierCommit = primary.commit;
-      return late === undefined ? null : `${nameOf(late)} lacks ${primary.commit - matchOf(late)} committed entries`;
+      return late === undefined ? null : `${nameOf(late)} lacks ${backlogOf(late)} committed entries`;
     };
-    await this.runUntil(RULE, this.#msOf(CAUGHT_UP), lag, this.#msOf(LAG));
+    await this.runUntil(RULE, this.#msOf(CAUGHT_UP), () => lag(isGainingUnpaced), this.#msOf(LAG));
+    if (entry().target.some(isGainingUnpaced))
+      await this.runUntil(RULE, REJOINED_MS, () => lag(() => false), this.#msOf(LAG));
     await this.runUntil(RULE, REJOINED_MS, () => {
       const { isr } = entry();
       const missing = this.#awaited(entry()).find(
