@@ -115,9 +115,11 @@ class CatchUpPhase extends LoadPhase {
       `the replica of partition ${this.partition} on ${this.map.members[slot]?.address}`;
     const matchOf = (slot: number): number => this.primary?.primary.follower(slot)?.match ?? 0;
     const backlogOf = (slot: number): number => (this.primary?.primary.commit ?? 0) - matchOf(slot);
-    const backlogs = new Map(entry().target.map((slot) => [slot, backlogOf(slot)]));
+    const firstBacklogs = new Map<number, number>();
     const isGainingUnpaced = (slot: number): boolean =>
-      !isNeeded(this.map, entry(), slot) && matchOf(slot) > 0 && backlogOf(slot) < (backlogs.get(slot) ?? 0);
+      !isNeeded(this.map, entry(), slot) &&
+      matchOf(slot) > 0 &&
+      backlogOf(slot) < firstBacklogs.getOrInsert(slot, backlogOf(slot));
     let earlierCommit = Number.POSITIVE_INFINITY;
     const lag = (hasMoreTime: (slot: number) => boolean): string | null => {
       const { primary } = this.primary ?? {};
