@@ -35,7 +35,7 @@ export class PartitionBackup {
   announcedAtMs: number = Number.NEGATIVE_INFINITY;
   /** True once this node has taken another role for the partition or follows another primary. */
   ended = false;
-  /** The entries from this log position on concern only locks. */
+  /** The entries from this log position on change no key. */
   #keyWritesEnd: number;
 
   constructor(replica: PartitionReplica, epoch: number, primaryMember: number) {
