@@ -3,7 +3,7 @@
  * default store never replaces a named one, and never fills a disk that the cluster has not needed so far (S40).
  */
 import { bytesText } from '../../base/quantities.ts';
-import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf, lossPolicyOf } from '../../cluster/electorate.ts';
 import { hasDurableDefaults } from '../../cluster/map-store.ts';
 import type { NodeContext } from '../context.ts';
@@ -18,8 +18,12 @@ const RESERVE_BYTES: number = 140 * 1024 * 1024;
 export const UNFINISHED_UPGRADE =
   'the cluster still uses the protocol version of 0.5.0; upgrade every node, and remove any --hold-version';
 
-/** Returns true if the member in `slot` is to hold the partition, but may lack some of its writes. */
-export function isOutOfSync(entry: MapPartition, slot: number): boolean {
+/**
+ * Returns true if the member in `slot` is to hold the partition, but has yet to get in sync. A member that is set aside
+ * only for its distance may never do so, and is not awaited while the partition has a primary.
+ */
+export function isAwaited({ members }: ClusterMap, entry: MapPartition, slot: number): boolean {
+  if (members[slot]?.aside?.reason === 'latency' && entry.primary !== NO_MEMBER) return false;
   return entry.target.includes(slot) && !electorateOf(entry).includes(slot);
 }
 
@@ -78,7 +82,7 @@ export class DefaultStore {
     // The size of the keys is unknown until they have arrived, and a new store would hide the loss of a partition.
     const restartsEmpty = lossPolicyOf(clusterMap) === 'empty';
     const isMissing = clusterMap.partitions.some(
-      (entry) => isOutOfSync(entry, members.self) && !(restartsEmpty && entry.lost !== null),
+      (entry) => isAwaited(clusterMap, entry, members.self) && !(restartsEmpty && entry.lost !== null),
     );
     if (isMissing) return `${address} is not in sync for all its partitions; wait for that, or restart lost partitions`;
     if (ports.diskFacts === undefined) return null;

@@ -7,14 +7,14 @@
  */
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { minOf } from '../../cluster/electorate.ts';
+import { dataMembers, minOf } from '../../cluster/electorate.ts';
 import { choiceText, hasDurableDefaults, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
 import type { StoreOffer } from '../../cluster/store-switch.ts';
 import type { Store } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 import { awaitedSource } from './copy-loader.ts';
-import { DefaultStore, isOutOfSync, UNFINISHED_UPGRADE } from './default-store.ts';
+import { DefaultStore, isAwaited, UNFINISHED_UPGRADE } from './default-store.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import type { OwnStore } from './own-store.ts';
 import { STALL_MS } from './settling.ts';
@@ -136,7 +136,7 @@ export class StoreSelection {
       if (needsSets && partition.stored.durable.length < minOf(clusterMap, partition.entry)) return false;
       // A replica that is out of sync postpones its first copy, so its disk has yet to show that it can hold it.
       if (!writer.isWriterOf(partition))
-        return !(clusterMap.store?.isFilling && isOutOfSync(partition.entry, members.self));
+        return !(clusterMap.store?.isFilling && isAwaited(clusterMap, partition.entry, members.self));
       return !writer.needsComparison(partition) && writer.lagMs(partition) < CAUGHT_UP_MS;
     };
     return this.#context.elected.size === 0 && partitions.every(hasCaughtUp);
@@ -202,7 +202,12 @@ export class StoreSelection {
     const { store } = clusterMap;
     if (store === undefined)
       return this.#obstacle ?? 'the cluster starts to fill its stores once every data node is up and ready for it';
-    if (store.isFilling) return 'the cluster is filling its stores';
+    if (store.isFilling) {
+      const late = dataMembers(clusterMap).find(({ slot }) =>
+        clusterMap.partitions.some((entry) => isAwaited(clusterMap, entry, slot)),
+      );
+      return `the cluster is filling its stores${late ? `, and waits until ${late.address} is in sync` : ''}`;
+    }
     if (store.mode === 'through' || settings.storeMode !== undefined) return null;
     if (!hasDurableDefaults(clusterMap.settings)) return UNFINISHED_UPGRADE;
     const other = agreement.memberInBehindMode();

@@ -2,7 +2,7 @@
 import type { MapStore } from '../../../src/cluster/map-store.ts';
 import { nextStoreStep } from '../../../src/cluster/store-switch.ts';
 import { CURRENT_BUILD, HELD_BUILD, PREVIOUS_BUILD } from '../../../src/testing/cluster/builds.ts';
-import { freeze } from '../../../src/testing/cluster/lasting-faults.ts';
+import { freeze, hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { DEFAULT_STORE, type StoreOptions } from '../../../src/testing/store/machine-store.ts';
 import { writeSteadily } from '../support/steady-writer.ts';
@@ -126,11 +126,33 @@ scenario('S40: the filling waits for a node that is out of sync', previousReleas
   await c.untilLogged('member set aside');
   await c.sleep(20_000);
   t.like(c.map.store, { isFilling: true });
+  t.true(pendingOf(c.seats[0] as Seat).includes(`waits until ${last(c).address} is in sync`));
   thaw();
   await untilThrough(c);
   t.is(last(c).store.local.copies.size, LARGE.partitions);
   t.deepEqual((await finish()).errors, []);
 });
+
+scenario(
+  'S40: a node that is set aside for its distance delays no switch',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    const content = await putKeys(c);
+    await upgrade(c, HELD_BUILD);
+    impair(c.sim.network, hostPairsOf(c.sim, (c.seats[0] as Seat).host), { roundTripMs: 80 });
+    const finish = writeSteadily(c);
+    await upgrade(c);
+    await untilThrough(c);
+    t.deepEqual(
+      c.map.members.flatMap((member) => member?.aside?.reason ?? []),
+      ['latency'],
+    );
+    const { acknowledged, errors } = await finish();
+    t.deepEqual(errors, []);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { ...content, ...acknowledged });
+  },
+);
 
 scenario(
   'S40: if filling fails, the cluster returns to no store, frees the disks, and tries again after that node restarts',
