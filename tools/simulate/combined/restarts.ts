@@ -17,8 +17,8 @@ export interface RestartEvents {
   allDown(): void;
   /** Called immediately before all nodes are killed for a restore of their disks. */
   restoring(): void;
-  /** Called when the disks of all nodes have been restored to an earlier state. */
-  restored(): void;
+  /** Called when the disks of all nodes are copied. Returns the function to call once they have been restored. */
+  copied(): () => void;
 }
 
 /**
@@ -89,6 +89,7 @@ export class Restarts extends RunPart {
     if (members.length !== seats.length || isRemoving()) return null;
     const restores = seats.flatMap(({ disk, store }) => [disk.backUp(), store.backUp()]);
     if (amount === 1 && settings.store?.kind === 'shared') restores.push(database.backUp());
+    const onRestored = this.#events.copied();
     const restore = (): void => {
       this.#waitingRestores -= 1;
       if (isRemoving() || seats.some(({ isRetired }) => isRetired)) return;
@@ -102,8 +103,7 @@ export class Restarts extends RunPart {
       }
       for (const putBack of restores) putBack();
       this.counters.count('disksRestored');
-      this.#events.allDown();
-      this.#events.restored();
+      onRestored();
       cluster.holdStarts(RESTORE_MS + cluster.wallClockSpreadMs);
       this.#startAllAfter(0);
     };

@@ -464,7 +464,13 @@ class Scenario {
     this.#combined = new CombinedRun(this.#load, chosen, {
       allDown: () => this.#onAllDown(),
       restoring: () => this.#store?.copies.onRestoring(),
-      restored: () => this.#observer.restored(),
+      copied: () => {
+        const protectsKeys = this.#store?.protectsKeys;
+        return () => {
+          if (!protectsKeys) this.#load.forget('all');
+          this.#observer.restored();
+        };
+      },
     });
     this.#runner.combined = this.#combined.actions;
     this.#combined.start();
