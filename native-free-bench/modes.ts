@@ -1,6 +1,6 @@
 /**
- * Defines the three modes that the add-on benchmark compares: with bufferutil, without bufferutil, and without any
- * native add-on. Runs a child process in a mode and verifies that it loaded the expected add-ons.
+ * Defines the three modes that the add-on benchmark compares: ws masks frames with bufferutil, in JavaScript, or with
+ * the function of Node.js and no native add-on. Runs a child process in a mode and verifies which add-ons it loaded.
  */
 import { Child } from '../tools/child.ts';
 import type { ModeAnswer, ModeQuestion } from './child.ts';
@@ -14,6 +14,8 @@ export interface Mode {
 }
 
 const BUFFERUTIL = 'bufferutil';
+/** Hides the masking function of Node.js, which ws prefers to both bufferutil and its own JavaScript. */
+const HIDE_MASKING = '--import=data:text/javascript,delete process.getBuiltinModule("http").websocketMask';
 
 function hasBufferutil(addons: readonly string[]): boolean {
   return addons.some((path) => path.includes(BUFFERUTIL));
@@ -25,7 +27,7 @@ function listed(addons: readonly string[]): string {
 
 export const native: Mode = {
   name: 'native add-ons',
-  execArgv: [],
+  execArgv: [HIDE_MASKING],
   env: {},
   fault: (addons) =>
     hasBufferutil(addons) ? null : `bufferutil must be loaded, and is not; loaded: ${listed(addons)}${whyAbsent()}`,
@@ -33,7 +35,7 @@ export const native: Mode = {
 
 export const withoutBufferutil: Mode = {
   name: 'WS_NO_BUFFER_UTIL=1',
-  execArgv: [],
+  execArgv: [HIDE_MASKING],
   env: { WS_NO_BUFFER_UTIL: '1' },
   fault: (addons) =>
     hasBufferutil(addons) ? `bufferutil must not be loaded, and is; loaded: ${listed(addons)}` : null,
@@ -71,5 +73,5 @@ export function environmentOf({ env }: Mode): NodeJS.ProcessEnv {
 }
 
 function whyAbsent(): string {
-  return `. ws does without it where Node.js masks frames itself, and the package brings binaries for some systems only (this is ${process.platform}-${process.arch})`;
+  return `. The package brings binaries for some systems only (this is ${process.platform}-${process.arch})`;
 }

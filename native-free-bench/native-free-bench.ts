@@ -28,7 +28,7 @@ await runTool(
       ),
     },
     operands: '[FILE…]',
-    notes: `The three modes are: with bufferutil, without bufferutil, and without any add-on.
+    notes: `In the three modes, ws masks frames with bufferutil, in JavaScript, and with Node.js itself and no add-on.
 Exit codes: 0 success; 1 failure, or the loaded add-ons did not match the mode; 2 invalid options.`,
   },
   async ({ suite, rounds, json, ...question }, files) => {

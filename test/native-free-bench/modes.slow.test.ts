@@ -1,6 +1,5 @@
 /** Runs the three benchmark modes as processes, and checks that each loads exactly the add-ons that it should. */
 import { existsSync } from 'node:fs';
-import * as http from 'node:http';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { ask, environmentOf, modes, native, withoutAddons, withoutBufferutil } from '../../native-free-bench/modes.ts';
@@ -8,14 +7,12 @@ import { ask, environmentOf, modes, native, withoutAddons, withoutBufferutil } f
 const request = { sizes: [20, 200], keys: 50, seconds: 0.001 };
 const addon = '/somewhere/bufferutil.node';
 
-/**
- * bufferutil ships binaries only for some platforms, and ws does not load it if Node.js has its own masking function.
- */
+/** bufferutil ships binaries only for some platforms. */
 const binaries = new URL(
   `../../node_modules/bufferutil/prebuilds/${process.platform}-${process.arch}/`,
   import.meta.url,
 );
-const canLoadBufferutil = existsSync(fileURLToPath(binaries)) && !('websocketMask' in http);
+const canLoadBufferutil = existsSync(fileURLToPath(binaries));
 
 test('when the benchmark runs with native add-ons, it loads the bufferutil add-on, or fails if bufferutil is unavailable', async (t) => {
   if (!canLoadBufferutil) {
