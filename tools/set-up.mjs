@@ -25,7 +25,8 @@ const wanted = readPackages(lockFile);
 const installed = readPackages(join(root, 'node_modules', '.package-lock.json'));
 const mode = process.argv[2];
 
-if (!isSupported(process.versions.node)) {
+// npm prefers the checkout's own Node.js, which this script replaces if it is outdated.
+if (!isSupported(process.versions.node) && process.execPath !== projectNode) {
   fail(`keyval needs Node.js ${MAJOR_MIN} or newer, but this is ${process.versions.node}; upgrade Node.js.`);
 } else if (mode === '--prepare') {
   prepare();

@@ -90,7 +90,7 @@ for (const command of commands) {
     writeProgram(folder, source, 'source');
     const { status, stderr } = runBin(folder, command, pretend('24.11.0'));
     t.is(status, 1);
-    t.true(stderr.startsWith(`${command}: needs Node.js 26 or newer, this is 24.11.0. Run \`npm ci\``), stderr);
+    t.true(stderr.startsWith(`${command}: needs Node.js 26 or newer, this is 24.11.0. Upgrade Node.js`), stderr);
   });
 }
 

@@ -109,6 +109,21 @@ test('set-up rejects an unsupported Node.js before it installs or builds anythin
   t.deepEqual(checkout.calls, []);
 });
 
+test('set-up replaces an unsupported Node.js that an earlier commit installed in the checkout', (t) => {
+  const checkout = new Checkout(t);
+  checkout.lock({ ...ava, 'node_modules/node': { version: '26.15.1' } });
+  checkout.installed({ ...ava, 'node_modules/node': { version: '24.11.0' } });
+  const code = `Object.defineProperty(process, 'versions', { value: { node: '24.11.0' } });
+    process.execPath = process.cwd() + '/node_modules/node/bin/node';`;
+  t.is(
+    checkout.setUp('', [], {
+      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(code).replaceAll("'", '%27')}`,
+    }).status,
+    0,
+  );
+  t.deepEqual(checkout.calls, ci);
+});
+
 test('set-up reinstalls when the lock file has changed', (t) => {
   const checkout = new Checkout(t);
   checkout.lock(ava);

@@ -45,7 +45,7 @@ function cacheFolder() {
 }
 
 function reportUnsupportedVersion(name, isCheckout) {
-  const hint = isCheckout ? ` Run \`npm ci\` in the checkout, which installs one, and then \`npx ${name}\`.` : '';
+  const hint = isCheckout ? ' Upgrade Node.js, and run `npm ci` in the checkout.' : '';
   fail(`${name}: needs Node.js ${MAJOR_MIN} or newer, this is ${process.versions.node}.${hint}`);
 }
 
