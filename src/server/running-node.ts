@@ -228,6 +228,9 @@ export class RunningNode implements AsyncDisposable {
   }
 
   async #close(): Promise<void> {
+    // These are closed last, also after an error, because collecting an open file handle ends the process.
+    await using files = new AsyncDisposableStack();
+    for (const owner of [this.#directory, this.disks, this.#store]) files.defer(() => owner?.close());
     this.#acceptor.close();
     this.users?.close();
     this.#tls?.close();
@@ -238,9 +241,6 @@ export class RunningNode implements AsyncDisposable {
     await Promise.all([stopped, this.gossip?.close(stopped)]);
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();
-    await this.#store?.close();
-    await this.disks?.close();
-    await this.#directory?.close();
   }
 
   /** Calls `close()` at the end of an `await using` block. */
