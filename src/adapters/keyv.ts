@@ -126,7 +126,7 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
   }
 
   /**
-   * Stores an entry for `ttl` milliseconds. As in Keyv's own store, it is permanent if `ttl` is 0 or not a finite number.
+   * Stores an entry for `ttl` milliseconds. It is permanent if `ttl` is 0 or not a finite number.
    * @throws KeyvalError KV_USAGE if Keyv's serializer is disabled and the value cannot be cloned.
    */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
