@@ -112,7 +112,8 @@ export class PartitionBackup {
     const { next } = log;
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
     const kind = bytes[at + codec.RECORD_KIND] as number;
-    const row = operationOfEntry(kind);
+    // Only a write-through store needs to know which entries change keys.
+    const row = this.replica.gate === null ? null : operationOfEntry(kind);
     if (row === null || writesKey(row, bytes, at + codec.RECORD_KIND + ENTRY_REQUEST)) this.#keyWritesEnd = log.next;
     if (log.next > next && kind === WriteKind.atomic)
       log.addBuiltBytes(patchedBytesIn(bytes, keyEndOf(bytes, at + codec.RECORD_KIND + ENTRY_REQUEST), end));
