@@ -79,7 +79,7 @@ test.serial('the express-rate-limit example rejects the third request', async (t
 
 test.serial('the example of an adapter with a prefix writes into the namespace', async (t) => {
   await finish(t, start(t, 'adapters.md', '{shop}/cache/'));
-  t.regex((await kv.get('{shop}/cache/keyv:keyv:banner')) ?? '', /closed on Monday/);
+  t.regex((await kv.get('{shop}/cache/:banner')) ?? '', /closed on Monday/);
 });
 
 test.serial('the watch example reports an existing job and its deletion', async (t) => {
