@@ -27,7 +27,7 @@ const REJECTED_IN_PHP = { message: /TOOLARGE|Connection closed|read error/ };
 
 const LARAVEL = ['php', 'phpredis', 'laravel-cache', 'laravel-redis'] as const;
 const BULK_WRITES = [
-  { call: "Keyv's setMany", open: openKeyv, path: '/2', error: null, requires: [] },
+  { call: "Keyv's setMany", open: openKeyv, path: '/2', error: TOO_LARGE, requires: [] },
   { call: "Laravel's putMany", open: openLaravel, path: '', error: REJECTED_IN_PHP, requires: LARAVEL },
   { call: "Django's set_many", open: openDjango, path: '/2', error: TOO_LARGE, requires: ['django-redis'] },
 ] as const;
@@ -94,10 +94,7 @@ for (const { call, open, path, error, requires } of BULK_WRITES) {
     await cache.write(pages, 'old');
     await cache.write(pages, PAGE);
     t.is(countOf(await cache.read(pages), PAGE), PAGES);
-    await checkReported(t, () => {
-      const write = cache.write(tooMany, PAGE.toUpperCase());
-      return error === null ? write : t.throwsAsync(write, error);
-    });
+    await checkReported(t, () => t.throwsAsync(cache.write(tooMany, PAGE.toUpperCase()), error));
     const values = await cache.read(tooMany);
     t.deepEqual([countOf(values, PAGE), countOf(values, undefined)], [PAGES, tooMany.length - PAGES]);
   });
