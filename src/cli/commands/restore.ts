@@ -14,6 +14,7 @@ import { RowExpiry } from '../backup/row-expiry.ts';
 import { type LoaderOptions, retryLimitsOf } from '../bulk/attempts.ts';
 import { countText, Progress } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
+import { TUNED_V8 } from '../node/v8-flags.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
@@ -199,7 +200,6 @@ async function writeStore(job: RestoreJob, values: Values): Promise<Result> {
   return { contents, matching: restored + expired, document, text, exitCode: ExitCode.ok };
 }
 
-const AFFECTED_V8 = '14.6.';
 /** The workaround applies if V8's total heap limit, for both generations together, is below this size. */
 const SMALL_HEAP_BYTES: number = 512 * 1024 * 1024;
 
@@ -213,6 +213,6 @@ const SMALL_HEAP_BYTES: number = 512 * 1024 * 1024;
  * be set at run time.
  */
 function adaptToSmallHeap(): void {
-  if (process.versions.v8.startsWith(AFFECTED_V8) && getHeapStatistics().heap_size_limit < SMALL_HEAP_BYTES)
+  if (process.versions.v8.startsWith(TUNED_V8) && getHeapStatistics().heap_size_limit < SMALL_HEAP_BYTES)
     setFlagsFromString('--semi-space-growth-factor=1');
 }

@@ -11,7 +11,8 @@
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { systemTimers } from '../../io/process/clock.ts';
 
-const TUNED_V8 = '14.6.';
+/** The version of V8 for which keyval's flags were measured, and in which they may change at run time. */
+export const TUNED_V8 = '14.6.';
 
 /**
  * The V8 flags of a running node. They reduce full collections and compilation. With V8's defaults, compilation took up
