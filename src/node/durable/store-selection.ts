@@ -203,9 +203,10 @@ export class StoreSelection {
     if (store === undefined)
       return this.#obstacle ?? 'the cluster starts to fill its stores once every data node is up and ready for it';
     if (store.isFilling) {
-      const late = dataMembers(clusterMap).find(({ slot }) =>
-        clusterMap.partitions.some((entry) => isAwaited(clusterMap, entry, slot)),
+      const awaited = new Set(
+        clusterMap.partitions.flatMap((entry) => entry.target.filter((slot) => isAwaited(clusterMap, entry, slot))),
       );
+      const late = dataMembers(clusterMap).find(({ slot }) => awaited.has(slot));
       return `the cluster is filling its stores${late ? `, and waits until ${late.address} is in sync` : ''}`;
     }
     if (store.mode === 'through' || settings.storeMode !== undefined) return null;
