@@ -146,9 +146,9 @@ export class Scene implements AsyncDisposable {
     return poll(read, (blocker) => blocker === null, { timeoutMs, intervalMs: 200 });
   }
 
-  /** Like `untilHealthy`, but first waits until a node that was just launched is ready. */
-  async untilRecovered(node: ClusterNode, timeoutMs: number): Promise<string | null> {
-    return (await node.untilReady()) ?? (await this.untilHealthy(timeoutMs));
+  /** Like `untilHealthy`, but first waits up to `readyMs` until a node that was just launched is ready. */
+  async untilRecovered(node: ClusterNode, timeoutMs: number, readyMs?: number): Promise<string | null> {
+    return (await node.untilReady(readyMs)) ?? (await this.untilHealthy(timeoutMs));
   }
 
   /**

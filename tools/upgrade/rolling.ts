@@ -104,7 +104,7 @@ export class Operator {
     whileStopped?.(node);
     this.#args.set(node, launch.args ?? []);
     node.launch({ ...launch, entry: nodeEntry(version.root) });
-    const blocker = (await node.untilReady(WAIT.timeoutMs)) ?? (await this.#scene.untilHealthy(WAIT.timeoutMs));
+    const blocker = await this.#scene.untilRecovered(node, WAIT.timeoutMs, WAIT.timeoutMs);
     if (blocker !== null) throw new Error(`the ${version.name} version did not recover: ${blocker}\n${node.logTail()}`);
     this.options.say(`${node.address} runs the ${version.name} version`);
   }
