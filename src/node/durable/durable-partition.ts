@@ -152,13 +152,11 @@ export class DurablePartition {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
     const unixMs = this.#context.ports.clock.unixMs();
-    if (ageMs !== AGE_UNKNOWN) {
-      // The age is rounded, so a difference below one millisecond is not a new confirmation.
-      if (this.#upToDateAtMs === null || nowMs - ageMs >= this.#upToDateAtMs + 1) this.#upToDateUnixMs = unixMs - ageMs;
-      this.#upToDateAtMs = nowMs - ageMs;
-    }
+    if (ageMs !== AGE_UNKNOWN) this.#confirm(ageMs, unixMs);
     const agoMs =
-      this.#upToDateAtMs === null ? this.logTimeMs() - this.replica.state.appliedTimeMs : nowMs - this.#upToDateAtMs;
+      this.#upToDateAtMs === null
+        ? Math.max(0, this.logTimeMs() - this.replica.state.appliedTimeMs)
+        : nowMs - this.#upToDateAtMs;
     // A slow monotonic clock understates the time that has passed. A difference beyond the allowed drift means that the
     // wall clock has been set, and must not count as downtime.
     const wallAgoMs = Math.max(agoMs, Math.min(unixMs - this.#upToDateUnixMs, agoMs * (1 + CLOCK_DRIFT)));
@@ -168,10 +166,15 @@ export class DurablePartition {
     };
   }
 
-  /**
-   * Returns the Unix time of `markTimes`, or 0 if that time is only an estimate. A snapshot from a primary that does
-   * not serve yet can lack writes that were acknowledged before the snapshot's time.
-   */
+  /** Records that the replica was up to date `ageMs` ago. The wall clock now shows `unixMs`. */
+  #confirm(ageMs: number, unixMs: number): void {
+    const atMs = this.#context.nowMs - ageMs;
+    // The age is rounded, so a difference below one millisecond is not a new confirmation.
+    if (this.#upToDateAtMs === null || atMs >= this.#upToDateAtMs + 1) this.#upToDateUnixMs = unixMs - ageMs;
+    this.#upToDateAtMs = atMs;
+  }
+
+  /** Returns the Unix time of `markTimes`, or 0 if that time is only an estimate. */
   confirmedUnixMs(): number {
     const { unixMs } = this.markTimes();
     return this.#upToDateAtMs === null ? 0 : unixMs;
@@ -209,11 +212,21 @@ export class DurablePartition {
     this.held.release(this.settled, this.#rejectionTexts);
   }
 
-  /** Describes the changes that are not settled, for a snapshot of the applied state (S37). */
+  /**
+   * Describes the changes that are not settled, for a snapshot of the applied state (S37). The age includes the writes
+   * that a previous primary acknowledged and that this one has not applied yet.
+   */
   unsettledChanges(): UnsettledChanges {
     const settled = Math.min(this.settled, this.replica.applied);
     const summary = this.notes.summarize(settled, this.replica.state.keys);
-    return { ...summary, settled, ageMs: Math.floor(this.times.ageMs(settled, this.#context.nowMs)) };
+    const unappliedMs = this.#isBeforeBarrier ? this.logTimeMs() - this.markTimes().logMs : 0;
+    const ageMs = Math.max(this.times.ageMs(settled, this.#context.nowMs), unappliedMs);
+    return { ...summary, settled, ageMs: Math.floor(ageMs) };
+  }
+
+  /** True until the replica has applied the first entry of the current epoch, and thus all earlier commits (R11). */
+  get #isBeforeBarrier(): boolean {
+    return this.replica.state.appliedEpoch < this.entry.epoch;
   }
 
   /** Takes over the sender's unsettled changes, immediately after its snapshot has been installed (S37). */
@@ -222,6 +235,9 @@ export class DurablePartition {
     this.times.restart(changes.lastChange, this.#context.nowMs - changes.ageMs);
     this.settle(changes.settled);
     this.lacksSettledRows = null;
+    // Such a snapshot can lack writes that were acknowledged before its own time (S21).
+    if (this.#isBeforeBarrier && this.#upToDateAtMs === null)
+      this.#confirm(changes.ageMs, this.#context.ports.clock.unixMs());
   }
 
   // ---- Write-through mode: called by the request handlers before they reply (S11)

@@ -19,7 +19,7 @@ import {
 export interface UnsettledChanges extends ChangeSummary {
   /** The log position up to which every change is durably stored. */
   readonly settled: number;
-  /** The age of the oldest change after `settled`, or 0 if there is none. */
+  /** The age of the oldest change after `settled`, including those that the sender may have yet to apply, or else 0. */
   readonly ageMs: number;
 }
 

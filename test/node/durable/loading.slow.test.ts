@@ -362,6 +362,24 @@ scenario(
 );
 
 scenario(
+  'S21: a snapshot from a primary that has not applied an acknowledged write is not complete beyond that write',
+  { store: LOCAL_BEHIND, replicas: 2 },
+  async (t, c) => {
+    const [backup] = c.backups;
+    const standIn = c.seats.find((seat) => seat !== c.primary && seat !== backup) as Seat;
+    // The backup holds the write, but never learns from this primary that it has committed.
+    await c.client.put('unapplied', '1');
+    const answeredAtMs = standIn.machine.unixMs;
+    c.kill([c.primary]);
+    const replica = () => standIn.node?.context.replicas[0];
+    while (!replica()?.durable || replica()?.core.isEmpty) await c.sleep(0.1);
+    t.is(replica()?.state.keys.size, 0);
+    const unixMs = Number(replica()?.durable?.markTimes().unixMs);
+    t.true(unixMs <= answeredAtMs && unixMs > answeredAtMs - 1000);
+  },
+);
+
+scenario(
   'S21: the watermark time of an isolated backup ignores a slow monotonic clock, but follows a corrected wall clock',
   {
     store: LOCAL_BEHIND,
