@@ -28,6 +28,28 @@ export class MapWatch {
     this.#onPartitionLost = lost;
   }
 
+  /**
+   * Checks each command that a node applies from now on. One event of a node can apply several commands, of which an
+   * earlier one may change the `on-loss` policy.
+   */
+  started(node: Node): void {
+    const { clusterMapChanged } = node;
+    node.clusterMapChanged = (clusterMap, before): void => {
+      if (before?.version === clusterMap.version - 1) this.#checkRestarts(clusterMap, before);
+      clusterMapChanged.call(node, clusterMap, before);
+    };
+  }
+
+  #checkRestarts({ partitions }: ClusterMap, before: ClusterMap): void {
+    if (lossPolicyOf(before) !== 'stop') return;
+    const partition = before.partitions.findIndex(({ lost }, id) => lost !== null && partitions[id]?.lost === null);
+    if (partition >= 0)
+      this.#fail(
+        'R9: silently empty',
+        `partition ${partition} restarted empty although the cluster's on-loss policy is stop`,
+      );
+  }
+
   /** Checks a node for a leadership change or a newer cluster map. Called after each event of the node. */
   stepped(node: Node): void {
     if (node.context.control.isCommander !== this.#commanders.has(node)) this.#onLeadershipChanged(node);
@@ -80,12 +102,6 @@ export class MapWatch {
         (slot) => before.members[slot]?.health === 'down' && !entry.target.includes(slot),
       );
       this.#counters.count('placesHealed', healed.length);
-      const hasRestarted = previous.lost !== null && entry.lost === null;
-      if (hasRestarted && lossPolicyOf(before) === 'stop')
-        this.#fail(
-          'R9: silently empty',
-          `partition ${partition} restarted empty although the cluster's on-loss policy is stop`,
-        );
     });
   }
 

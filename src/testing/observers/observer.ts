@@ -120,6 +120,7 @@ export class Observer {
     if (this.#cluster.seats.some(({ node: other }) => other !== null && other.protocolVersion < node.protocolVersion))
       this.#counters.count('mixedStarts');
     onNewState(node, (state, partition) => this.#watchState({ seat, node, partition, state, chain: 0 }));
+    this.#clusterMap.started(node);
     this.deadlocks.started(node);
     onNewPrimary(node, (partition) => this.#watchEpoch(seat, node, partition));
   }

@@ -8,6 +8,7 @@
 import { largestOf } from '../../../src/base/arrays.ts';
 import { origins } from '../../../src/base/origins.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
+import { lossPolicyOf } from '../../../src/cluster/electorate.ts';
 import type { Watermark } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { operationOfEntry, writesKey } from '../../../src/protocol/operations.ts';
@@ -208,7 +209,9 @@ export class LoadWatch extends RunPart<RunContext> {
     const lost = history.changes.find((change) => !isLoaded(change));
     const lostWrite = history.changes.find((change) => change.isWrite && !isLoaded(change));
     history.changes = history.changes.filter(isLoaded);
-    const rescuers = [...history.rescuers];
+    // With `on-loss=empty`, the operator has ordered that no copy is loaded, and thus no rescue file (S14).
+    const isOrderedEmpty = mark === null && clusterMap !== null && lossPolicyOf(clusterMap) === 'empty';
+    const rescuers = isOrderedEmpty ? [] : [...history.rescuers];
     history.rescuers.clear();
     if (mark !== null) this.counters.count('partitionsLoaded');
     if (history.isLossAccepted || (mark?.refused ?? 0) > 0) this.#mayLack(partition);

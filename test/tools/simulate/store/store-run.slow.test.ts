@@ -20,3 +20,14 @@ test('a simulation with a write-behind store that merges by size passes, and dif
 test('H33: a stand-in whose copy does not fit need not match the shared store', async (t) => {
   t.is((await runSeed(runOptions(100_069_202, PLAIN_WORLDS), false)).breach, null);
 });
+
+for (const [seed, title, event] of [
+  [100_750_926, 'S14: a rescue file need not be loaded while on-loss is empty', 'incompleteStops'],
+  [100_751_191, 'R9: a restart is judged by the on-loss policy of its own command after a restore', 'disksRestored'],
+] as const) {
+  test(`${title} (regression, seed ${seed})`, async (t) => {
+    const { breach, counters } = await runSeed(runOptions(seed, DEFAULT_MIX), false);
+    t.is(breach, null);
+    t.true((counters.happened[event] ?? 0) > 0);
+  });
+}
