@@ -25,7 +25,7 @@ export class StateDisk implements Disposable {
     if (type === 'ext4') {
       writeFileSync(image, '');
       truncateSync(image, this.#sizeBytes);
-      run('mkfs.ext4', '-q', '-b', '4096', '-m', '0', image);
+      run('mkfs.ext4', '-q', '-m', '0', image);
       run('mount', '-o', 'loop', image, this.#root);
     } else run('mount', '-t', 'tmpfs', '-o', `size=${this.#sizeBytes}`, 'tmpfs', this.#root);
     move(this.#directory, state);

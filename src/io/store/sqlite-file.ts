@@ -4,7 +4,7 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { existsSync, realpathSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, realpathSync, renameSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { StoreError } from '../../durable/store-port.ts';
@@ -13,6 +13,11 @@ import { takeKernelLock } from '../fs/kernel-lock.ts';
 /** SQLite itself uses the suffix `-journal`. */
 const JOURNAL_SUFFIX = '.journal';
 export const FILE_SUFFIXES: readonly string[] = ['', '-wal', '-shm', JOURNAL_SUFFIX];
+
+/** The distance between the bytes that SQLite writes to allocate its -shm file. */
+const SHM_STRIDE_BYTES = 4096;
+/** More than the first 32 KiB of the -shm file and a small transaction need. */
+const SHM_SPACE_BYTES: number = 128 * 1024;
 
 export class SqliteFile {
   /**
@@ -65,6 +70,27 @@ export class SqliteFile {
   checkNotReplaced(): void {
     if (this.#inode === null || statSync(this.path, { throwIfNoEntry: false })?.ino === this.#inode) return;
     throw new StoreError('damaged', 'the file was removed or replaced while the node was running');
+  }
+
+  /**
+   * True if the disk's blocks are so small that the -shm file has holes, as on an ext4 volume below 512 MiB. SQLite maps
+   * that file into memory, so the process gets SIGBUS if it writes to a hole while the disk is full.
+   */
+  get hasSparseShm(): boolean {
+    return statfsSync(this.path).bsize < SHM_STRIDE_BYTES;
+  }
+
+  /**
+   * Throws if the disk lacks space for the -shm file. It writes a file to find out, because `statfs` shows neither a
+   * quota nor the blocks that root may use.
+   */
+  checkShmSpace(): void {
+    const probe = `${this.path}.lock-space`;
+    try {
+      writeFileSync(probe, new Uint8Array(SHM_SPACE_BYTES));
+    } finally {
+      rmSync(probe, { force: true });
+    }
   }
 
   /** The path of the journal, which is next to the real database file (S34). */

@@ -4,7 +4,7 @@
  */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
-import { describeFileError } from '../fs/file-errors.ts';
+import { describeFileError, isOutOfSpace } from '../fs/file-errors.ts';
 import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
 import { type SqliteFile, SqliteSnapshot } from './sqlite-file.ts';
 import { writeRows } from './sqlite-rows.ts';
@@ -78,6 +78,8 @@ export class Sqlite implements Database {
   }
 
   async #open(location: string): Promise<void> {
+    const hasSparseShm = !this.#isReadOnly && this.#file.hasSparseShm;
+    if (hasSparseShm) this.#file.checkShmSpace();
     this.#connection = new DatabaseSync(location, { readOnly: this.#isReadOnly, timeout: 1000 });
     try {
       const [[other] = []] = this.#all("SELECT name FROM sqlite_schema WHERE type = 'table'");
@@ -87,6 +89,8 @@ export class Sqlite implements Database {
           `the file is another program's database (it has a table ${other}); use a different file`,
         );
       if (!this.#isReadOnly) this.#connection.exec(PRAGMAS);
+      // The first write fills the holes for 16 MiB of WAL, so one that changes nothing does it while there is space.
+      if (hasSparseShm) this.#connection.exec(`PRAGMA user_version = ${this.#all('PRAGMA user_version')[0]?.[0]}`);
     } catch (cause) {
       this.#disconnect();
       throw cause;
@@ -187,9 +191,9 @@ export class Sqlite implements Database {
     if (cause instanceof StoreError) return cause;
     const { errcode, code, message } = cause as NodeJS.ErrnoException & { errcode?: number };
     if (code === 'ERR_OUT_OF_RANGE') return new StoreError('damaged', `the file is damaged: ${message}`);
-    if (errcode === undefined) return new StoreError('transient', describeFileError(this.#file.path, cause));
-    if (OUT_OF_SPACE_CODES.includes(errcode))
+    if (isOutOfSpace(cause) || OUT_OF_SPACE_CODES.includes(errcode ?? 0))
       return new StoreError('transient', `the file cannot be written (${message}); free some space on its disk`);
+    if (errcode === undefined) return new StoreError('transient', describeFileError(this.#file.path, cause));
     if (CORRUPTION_CODES.includes(errcode & 0xff))
       return new StoreError('damaged', `the file is damaged, or is not a keyval store (${message})`);
     return new StoreError('transient', `${message}${advice[errcode & 0xff] ?? ''}`);

@@ -7,12 +7,15 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { Sqlite } from '../../../src/io/store/sqlite.ts';
 import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
+import { PATH_WITH_SBIN } from '../../../tools/test/requirements.ts';
+import { needs } from '../../helpers/needs.ts';
 import { A, B, C, compliance } from './support/compliance.ts';
 import { sqliteSiteOf as siteOf } from './support/sqlite-site.ts';
 import {
   batchOf,
   copyIn,
   fails,
+  folderOf,
   holds,
   manyRows,
   marksOf,
@@ -49,6 +52,21 @@ test('S22: a batch that runs out of disk space leaves no rows, and the next batc
   t.regex(stdout, /free some space/);
   t.is(stderr, '');
 });
+
+needs('loop-devices', 'mkfs.ext4')(
+  'S22: on a nearly full disk with blocks of 1 KiB, batches fail without killing the process, and later succeed',
+  async (t) => {
+    const script = `truncate -s 32M "$2/image" && mkfs.ext4 -q -b 1024 "$2/image" && mkdir "$2/disk" &&
+      mount -o loop "$2/image" "$2/disk" && exec "$0" "$1" "$2/disk"`;
+    const program = [process.execPath, join(import.meta.dirname, 'support/small-blocks.ts'), folderOf(t)];
+    const env = { ...process.env, PATH: PATH_WITH_SBIN };
+    const { stdout } = await promisify(execFile)('unshare', ['--mount', 'sh', '-c', script, ...program], { env });
+    const { messages, rows, damage } = JSON.parse(stdout);
+    t.is(messages.length, 20);
+    for (const message of messages) t.regex(message, /free some space/);
+    t.deepEqual({ rows, damage }, { rows: [A], damage: null });
+  },
+);
 
 test('S22: a batch fails with a transient error while another program writes to the file', async (t) => {
   const site = siteOf(t);
