@@ -82,6 +82,8 @@ export class DurablePartition {
   #upToDateAtMs: number | null = null;
   /** The same moment on the wall clock. */
   #upToDateUnixMs: number = Number.POSITIVE_INFINITY;
+  /** Converts the log time of this replica's last snapshot to the monotonic time up to which that was complete. */
+  #snapshotOffsetMs: number = Number.POSITIVE_INFINITY;
 
   constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads, node: Host) {
     this.#node = node;
@@ -145,18 +147,18 @@ export class DurablePartition {
   /**
    * Returns the time up to which this replica is complete, as both log time and Unix time, so that a later load can
    * convert between the two clocks (S18). The replica has applied every write acknowledged before that time (R13). If
-   * it has never been confirmed as up to date, the time is that of its last entry, which may have been delayed in
-   * transit.
+   * it has never been confirmed as up to date, the time is estimated from its last entry.
    */
   markTimes(): Pick<Watermark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
     const unixMs = this.#context.ports.clock.unixMs();
-    if (ageMs !== AGE_UNKNOWN) this.#confirm(ageMs, unixMs);
-    const agoMs =
-      this.#upToDateAtMs === null
-        ? Math.max(0, this.logTimeMs() - this.replica.state.appliedTimeMs)
-        : nowMs - this.#upToDateAtMs;
+    if (ageMs !== AGE_UNKNOWN) {
+      // The age is rounded, so a difference below one millisecond is not a new confirmation.
+      if (this.#upToDateAtMs === null || nowMs - ageMs >= this.#upToDateAtMs + 1) this.#upToDateUnixMs = unixMs - ageMs;
+      this.#upToDateAtMs = nowMs - ageMs;
+    }
+    const agoMs = this.#upToDateAtMs === null ? this.#estimateStalenessMs() : nowMs - this.#upToDateAtMs;
     // A slow monotonic clock understates the time that has passed. A difference beyond the allowed drift means that the
     // wall clock has been set, and must not count as downtime.
     const wallAgoMs = Math.max(agoMs, Math.min(unixMs - this.#upToDateUnixMs, agoMs * (1 + CLOCK_DRIFT)));
@@ -166,12 +168,10 @@ export class DurablePartition {
     };
   }
 
-  /** Records that the replica was up to date `ageMs` ago. The wall clock now shows `unixMs`. */
-  #confirm(ageMs: number, unixMs: number): void {
-    const atMs = this.#context.nowMs - ageMs;
-    // The age is rounded, so a difference below one millisecond is not a new confirmation.
-    if (this.#upToDateAtMs === null || atMs >= this.#upToDateAtMs + 1) this.#upToDateUnixMs = unixMs - ageMs;
-    this.#upToDateAtMs = atMs;
+  /** The age of the last applied entry understates the staleness after a snapshot that was old when it arrived (S21). */
+  #estimateStalenessMs(): number {
+    const { appliedTimeMs } = this.replica.state;
+    return Math.max(0, this.logTimeMs() - appliedTimeMs, this.#context.nowMs - appliedTimeMs - this.#snapshotOffsetMs);
   }
 
   /** Returns the Unix time of `markTimes`, or 0 if that time is only an estimate. */
@@ -229,15 +229,17 @@ export class DurablePartition {
     return this.replica.state.appliedEpoch < this.entry.epoch;
   }
 
-  /** Takes over the sender's unsettled changes, immediately after its snapshot has been installed (S37). */
-  inherit(changes: UnsettledChanges): void {
+  /**
+   * Takes over the sender's unsettled changes, immediately after its snapshot has been installed (S37). The snapshot
+   * started to arrive at the monotonic time `startedAtMs`.
+   */
+  inherit(changes: UnsettledChanges, startedAtMs: number): void {
+    const { lastChange, settled, ageMs } = changes;
     this.notes.inherit(changes);
-    this.times.restart(changes.lastChange, this.#context.nowMs - changes.ageMs);
-    this.settle(changes.settled);
+    this.times.restart(lastChange, this.#context.nowMs - (lastChange > settled ? ageMs : 0));
+    this.settle(settled);
     this.lacksSettledRows = null;
-    // Such a snapshot can lack writes that were acknowledged before its own time (S21).
-    if (this.#isBeforeBarrier && this.#upToDateAtMs === null)
-      this.#confirm(changes.ageMs, this.#context.ports.clock.unixMs());
+    this.#snapshotOffsetMs = startedAtMs - (this.#isBeforeBarrier ? ageMs : 0) - this.replica.state.appliedTimeMs;
   }
 
   // ---- Write-through mode: called by the request handlers before they reply (S11)

@@ -47,6 +47,7 @@ interface Loading {
   readonly limit: CopyLimit;
   /** The slices that wait for memory. They are unacknowledged, so the sender's window limits their number. */
   readonly waiting: Uint8Array[];
+  readonly startedAtMs: number;
   heardAtMs: number;
 }
 
@@ -293,7 +294,8 @@ export class SnapshotReceiver {
       () => this.#bases?.take(backup.id) ?? null,
     );
     const limit = this.#allowance.limitFor(backup.id, peer);
-    const loading: Loading = { number, peer, backup, loader, limit, waiting: [], heardAtMs: this.#context.nowMs };
+    const { nowMs } = this.#context;
+    const loading: Loading = { number, peer, backup, loader, limit, waiting: [], startedAtMs: nowMs, heardAtMs: nowMs };
     this.#loading.set(backup.id, loading);
     return loading;
   }
@@ -302,7 +304,7 @@ export class SnapshotReceiver {
    * Atomically replaces the backup's state with the loaded snapshot (R21). Returns false if the snapshot is outdated or
    * the backup role has ended.
    */
-  #install({ loader, backup }: Loading): boolean {
+  #install({ loader, backup, startedAtMs }: Loading): boolean {
     const { head } = loader;
     const { replica } = backup;
     if (backup.ended || head === null || head.partition !== backup.id || head.position < replica.core.commit) {
@@ -313,7 +315,7 @@ export class SnapshotReceiver {
     else {
       replica.core.restart(head.position, head.epochs, head.timeMs, this.#context.nowMs);
       replica.switchTo(loader.state(), head.position);
-      if (loader.unsettled !== null) replica.durable?.inherit(loader.unsettled);
+      if (loader.unsettled !== null) replica.durable?.inherit(loader.unsettled, startedAtMs);
       this.installed += 1;
     }
     backup.announce(this.#context.nowMs);

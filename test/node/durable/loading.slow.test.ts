@@ -10,8 +10,10 @@ import {
   LOCAL_THROUGH,
   type Setup,
   SHARED_THROUGH,
+  type StoredCluster,
   scenario,
   THROUGH,
+  WITNESSED_PAIR,
 } from '../support/stored-cluster.ts';
 
 const LARGE = 'large'.repeat(60_000);
@@ -361,21 +363,74 @@ scenario(
   },
 );
 
+/** Returns the node that holds no replica, and makes snapshots from `sender` reach it at 1 MB/s. */
+function slowStandIn(c: StoredCluster, sender: Seat): Seat {
+  const standIn = c.seats.find(({ node }) => !node?.context.replicas[0]) as Seat;
+  const link = c.sim.network.link(sender.host, standIn.host);
+  link.quality = { ...link.quality, bytesPerMs: 1000 };
+  return standIn;
+}
+
+/** Returns the node's replica immediately after it has installed its first snapshot. */
+async function untilInstalled(c: StoredCluster, { node }: Seat) {
+  while (node?.context.replicas[0]?.core.isEmpty !== false) await c.sleep(0.1);
+  return node.context.replicas[0];
+}
+
+for (const largeKeys of [0, 10]) {
+  scenario(
+    `S21: a snapshot with ${largeKeys} large keys from a primary that has yet to apply an acknowledged write is dated before that write`,
+    { store: LOCAL_BEHIND, replicas: 2 },
+    async (t, c) => {
+      const standIn = slowStandIn(c, c.backups[0]);
+      for (let index = 0; index < largeKeys; index += 1) await c.client.put(`k${index}`, LARGE);
+      await c.stored();
+      // The backup holds the write, but never learns from this primary that it has committed.
+      await c.client.put('unapplied', '1');
+      const answeredAtMs = standIn.machine.unixMs;
+      c.kill([c.primary]);
+      const { state, durable } = await untilInstalled(c, standIn);
+      t.is(state.keys.size, largeKeys);
+      const unixMs = Number(durable?.markTimes().unixMs);
+      t.true(unixMs <= answeredAtMs && unixMs > answeredAtMs - 1000);
+      t.is(durable?.confirmedUnixMs(), 0);
+    },
+  );
+}
+
 scenario(
-  'S21: a snapshot from a primary that has not applied an acknowledged write is not complete beyond that write',
+  'S21: a slow snapshot is dated before the writes that were acknowledged during its transfer',
+  { store: LOCAL_BEHIND, replicas: 2, clusterMap: WITNESSED_PAIR.clusterMap },
+  async (t, c) => {
+    const standIn = slowStandIn(c, c.primary);
+    for (let index = 0; index < 10; index += 1) await c.client.put(`k${index}`, LARGE);
+    c.kill([c.backups[0]]);
+    await c.until(() => Boolean(standIn.node?.context.replicas[0]));
+    await c.sleep(1000);
+    await c.client.put('meanwhile', '1');
+    const answeredAtMs = standIn.machine.unixMs;
+    const { state, durable } = await untilInstalled(c, standIn);
+    t.is(state.keys.size, 10);
+    const unixMs = Number(durable?.markTimes().unixMs);
+    t.true(unixMs <= answeredAtMs && unixMs > answeredAtMs - 2000);
+  },
+);
+
+scenario(
+  'S20: a late snapshot from a primary that does not serve yet causes no lag if everything is stored',
   { store: LOCAL_BEHIND, replicas: 2 },
   async (t, c) => {
-    const [backup] = c.backups;
-    const standIn = c.seats.find((seat) => seat !== c.primary && seat !== backup) as Seat;
-    // The backup holds the write, but never learns from this primary that it has committed.
-    await c.client.put('unapplied', '1');
-    const answeredAtMs = standIn.machine.unixMs;
+    const standIn = slowStandIn(c, c.backups[0]);
+    const link = c.sim.network.link(c.backups[0].host, standIn.host);
+    await c.client.put('a', '1');
+    await c.stored();
+    link.hold();
     c.kill([c.primary]);
-    const replica = () => standIn.node?.context.replicas[0];
-    while (!replica()?.durable || replica()?.core.isEmpty) await c.sleep(0.1);
-    t.is(replica()?.state.keys.size, 0);
-    const unixMs = Number(replica()?.durable?.markTimes().unixMs);
-    t.true(unixMs <= answeredAtMs && unixMs > answeredAtMs - 1000);
+    await c.sleep(40_000);
+    link.release();
+    await untilInstalled(c, standIn);
+    await c.sleep(3000);
+    t.deepEqual(c.logged('store lags'), []);
   },
 );
 
