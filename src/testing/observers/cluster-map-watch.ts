@@ -42,7 +42,11 @@ export class MapWatch {
 
   #checkRestarts({ partitions }: ClusterMap, before: ClusterMap): void {
     if (lossPolicyOf(before) !== 'stop') return;
-    const partition = before.partitions.findIndex(({ lost }, id) => lost !== null && partitions[id]?.lost === null);
+    // An operator may request a load under any policy (S14).
+    const partition = before.partitions.findIndex(
+      ({ lost, epoch }, id) =>
+        lost !== null && partitions[id]?.lost === null && before.store?.partitions[id]?.askedAt !== epoch,
+    );
     if (partition >= 0)
       this.#fail(
         'R9: silently empty',
