@@ -15,6 +15,8 @@ export const DEFAULT_STORE_FILE = 'keys.db';
 export const STORE_URL_SYNTAX = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
 /** The error text for an invalid store URL. The caller prepends the name of the option. */
 export const INVALID_STORE_URL_TEXT: string = ` must be ${STORE_URL_SYNTAX}; PATH must name a file, and @ / ? # in a password must be percent-encoded`;
+/** The same text for a node's `--store`, which can also be `none`. */
+export const INVALID_NODE_STORE_TEXT: string = `${INVALID_STORE_URL_TEXT}; to run without a store, pass ${NO_STORE}`;
 
 /** Parses a `sqlite:` or `postgres://` store URL. Returns null if the text is not a valid store URL. */
 export function parseStoreUrl(text: string): StoreLocation | null {

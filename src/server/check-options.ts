@@ -3,6 +3,7 @@
  * in the defaults that depend on other options. An invalid option causes a KV_USAGE error that names the option.
  */
 
+import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { formatAddress, isIp, isLoopback, parseAddress } from '../base/address.ts';
@@ -13,7 +14,7 @@ import { normalizeSecret, redactCredentials } from '../base/secret.ts';
 import { isSpacedSecret } from '../base/white-space.ts';
 import {
   DEFAULT_STORE_FILE,
-  INVALID_STORE_URL_TEXT,
+  INVALID_NODE_STORE_TEXT,
   NO_STORE,
   parseStoreUrl,
   type StoreLocation,
@@ -212,7 +213,7 @@ function storeOf(options: NodeOptions, data: string | null, address: string): Ch
     store === undefined
       ? ({ kind: 'local', path: join(data as string, DEFAULT_STORE_FILE) } as const)
       : parseStoreUrl(store);
-  if (location === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
+  if (location === null) throw usage(`--store${INVALID_NODE_STORE_TEXT}`);
   if (witness)
     throw usage('--witness cannot be combined with --store, because a witness holds no keys; remove --store');
   return { location, adopt: explicitValue(options, 'storeAdopt') ?? null };
@@ -224,7 +225,8 @@ function optionAgainstDefaultStore(options: NodeOptions, data: string | null, ad
   if (hasRandomPort(address)) return 'port 0';
   if (options.new && options.data === undefined) return '--new without --data';
   if (data === null) return `--data ${NO_DATA}`;
-  return options.onLoss === 'empty' ? '--on-loss empty' : null;
+  // An existing cluster ignores --on-loss, so the option must not remove the store that holds its keys.
+  return options.onLoss === 'empty' && !existsSync(join(data, DEFAULT_STORE_FILE)) ? '--on-loss empty' : null;
 }
 
 function hasRandomPort(address: string): boolean {

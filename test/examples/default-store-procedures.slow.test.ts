@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { type Client, type NodeOptions, startNode } from '../../src/index.ts';
 import { freeAddresses } from '../../tools/cluster/addresses.ts';
+import { until } from '../../tools/until.ts';
 import { folderFor } from '../helpers/notes.ts';
 
 // Port 0 would imply no store.
@@ -42,4 +43,18 @@ test.serial('a single node retains its keys when it moves from a named file to t
   copyStore(folder, data);
   await run({ data, store: `sqlite:${join(data, 'keys.db')}` }, (kv) => kv.put('b', 'added'));
   t.deepEqual(await run({ data }, (kv) => Promise.all([kv.get('a'), kv.get('b')])), ['kept', 'added']);
+});
+
+test.serial("onLoss: 'empty' neither removes nor empties the default store of an existing cluster", async (t) => {
+  const data = folderFor(t);
+  await run({ data }, (kv) => kv.put('a', 'kept'));
+  await run({ data, onLoss: 'empty' }, (kv) => kv.put('b', 'added'));
+  t.deepEqual(await run({ data, onLoss: 'empty' }, (kv) => Promise.all([kv.get('a'), kv.get('b')])), ['kept', 'added']);
+});
+
+test.serial('a node says why it cannot adopt its default store while the cluster version is held', async (t) => {
+  await using node = await start({ data: folderFor(t), storeAdopt: '0123456789abcdef', holdVersion: 9 });
+  const readiness = async () => (await fetch(`http://${node.address}/readyz`)).text();
+  await until(async () => (await readiness()).includes('--store-adopt'));
+  t.regex(await readiness(), /--store-adopt waits for the default store, because .* remove any --hold-version/);
 });

@@ -9,7 +9,7 @@ import { parseAddress } from '../../base/address.ts';
 import { JOIN_RULE, parseJoinSource } from '../../base/join-source.ts';
 import { parseByteSize, parseDurationMs } from '../../base/quantities.ts';
 import { splitEndpoints } from '../../client/input/endpoints.ts';
-import { INVALID_STORE_URL_TEXT, NO_STORE, parseStoreUrl, STORE_URL_SYNTAX } from '../../durable/store-url.ts';
+import { INVALID_NODE_STORE_TEXT, NO_STORE, parseStoreUrl, STORE_URL_SYNTAX } from '../../durable/store-url.ts';
 import type { Completes } from '../shared/command-line.ts';
 
 export type Setting = string | number | boolean | readonly string[];
@@ -101,7 +101,7 @@ export function storeUrl(): Kind {
     ...plain,
     rule: `${STORE_URL_SYNTAX}, or ${NO_STORE}`,
     resolvePath,
-    schema: parsedBy((text) => (text === NO_STORE ? text : parseStoreUrl(text)), INVALID_STORE_URL_TEXT),
+    schema: parsedBy((text) => (text === NO_STORE ? text : parseStoreUrl(text)), INVALID_NODE_STORE_TEXT),
     jsonSchema: { type: 'string', pattern: `^(${NO_STORE}$|sqlite:.|postgres(ql)?://)` },
   };
 }

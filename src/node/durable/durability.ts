@@ -158,7 +158,8 @@ export class Durability implements Flushable {
     for (const partition of this.durablePartitions) partition.plannedChange = 0;
     this.changed.isSet = true;
     if (!isSameChoice(store, before?.store)) {
-      this.#context.log.write('info', 'store of the cluster', {
+      const isRemoved = store === undefined && !this.#context.control.isReplaying;
+      this.#context.log.write(isRemoved ? 'warn' : 'info', 'store of the cluster', {
         kind: store?.kind ?? 'none',
         mode: store?.mode ?? null,
         ...(store?.isFilling && { isFilling: true }),
@@ -500,16 +501,18 @@ export class Durability implements Flushable {
     return next < 0 ? this.#catchUpReason() : `partition ${next}: ${this.#failure ?? this.loadBlockerOf(next)?.why}`;
   }
 
-  /** Returns a reason for not being ready if this node holds partitions back because it lacks another member's store. */
+  /** Returns a reason for not being ready if this node holds partitions back for a store that it cannot use. */
   #missingStoreReason(): string | null {
     const { clusterMap, agreement, elected, members, replicas, settings } = this.#context;
     if (clusterMap === null || clusterMap.store !== undefined || settings.isWitness) return null;
     const other = agreement.memberWithStore();
-    if (other === null) return null;
+    const { adoptionObstacle } = this.selection;
+    if (other === null && adoptionObstacle === null) return null;
     const isInitial = clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
     const isUnserved = isInitial && replicas.some((replica) => replica?.core.isEmpty === true);
     const isWaiting = isUnserved || [...elected].some((id) => this.awaitsStore(id));
     if (!isWaiting) return null;
+    if (adoptionObstacle !== null) return `--store-adopt waits for the default store, because ${adoptionObstacle}`;
     return `${other} was started with another --store than this node; restart the nodes with the same --store and --store-mode`;
   }
 

@@ -157,6 +157,11 @@ export class StoreSelection {
     return settings.isBornDurable === true && hasNeverRestarted && agreement.memberWithoutSqlite() === null;
   }
 
+  /** Why this node cannot open the default store that it is to adopt, or null if nothing prevents that. */
+  get adoptionObstacle(): string | null {
+    return this.#wanted?.session.store.mayAdopt ? this.#obstacle : null;
+  }
+
   /** True if this node has bootstrapped the cluster with a store, but the cluster map does not record one yet (S25). */
   get awaitsFirstStore(): boolean {
     const { members, store } = this.#clusterMap;
