@@ -240,7 +240,10 @@ function lossRiskOf(
   if (mark === null && wasStored(stored)) return 'the partition was stored, but no member has a copy';
   if (mark === null) return awaited.length > 0 ? `${namesOf(awaited)} may have a copy` : null;
   if (best.isAdopted) return hasOwnCopies(stored) ? 'the best copy was written by another cluster' : null;
-  if (compareRevisions(mark, floor) < 0) return 'the best copy is older than what the cluster has stored';
+  if (compareRevisions(mark, floor) < 0)
+    return hasOwnCopies(stored)
+      ? 'the best copy is older than what the cluster has stored'
+      : 'the best copy is from before the cluster last ran without this store, or restarted the partition empty';
   const confirming = all.filter(
     ({ member, mark: own, isTruncated }) =>
       durable.includes(member.id) && !isTruncated && own !== null && compareRevisions(mark, own) >= 0,

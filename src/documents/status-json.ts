@@ -48,6 +48,7 @@ export const WARNING_SEVERITIES = {
   'version-held': 'info',
   'no-store': 'info',
   'not-durable-yet': 'info',
+  'store-not-loaded': 'info',
   'both-nodes-needed': 'info',
   'min-low': 'info',
 } as const;

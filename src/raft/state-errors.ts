@@ -11,7 +11,8 @@ const UNUSABLE: Code = 'KV_STATE';
 /** The recovery advice added to each error. Rejoining is safe because the other nodes still have the lost data. */
 const RECOVERY_ADVICE =
   'This node may have lost a Raft vote or an acknowledged log entry, so it must not vote or lead. Remove it from the cluster, ' +
-  'move the directory away and rejoin as a new node, or restore the directory from a copy made while the node was stopped.';
+  'move the directory away and rejoin as a new node, or restore the directory from a copy made while the node was stopped. ' +
+  'If it is the only node, copy keys.db* and any rescued-* to a new directory, and start it there with --store-adopt.';
 
 /** Returns the error for a corrupt file. `offset` is the byte position of the corruption. */
 export function damaged(path: string, file: string, offset: number, reason: string): KeyvalError {

@@ -41,6 +41,10 @@ export const FREE_MEMORY =
 const FREE_ARENA =
   'Delete keys or add nodes, because a higher `--max-memory` does not raise the capacity for keys and small values. `keyval usage` shows which prefixes use the memory. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
 const RESTART_DOWN_NODES = 'Restart the nodes that are down, or add a node in their place.';
+const LOAD_LOST_PARTITIONS =
+  'If they cannot return, run `keyval cluster load`. If all nodes are up, `keyval status` shows what the partitions wait for.';
+const EMPTY_LOST_PARTITIONS =
+  'Otherwise, `keyval cluster settings on-loss=empty` restarts the partitions without their keys, and you can then restore a backup.';
 const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
   'memory-high': FREE_MEMORY,
   'memory-full': FREE_MEMORY,
@@ -88,7 +92,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
     ...optionProblems(nodes).map(({ node, text, fix }) =>
       warning('option-mismatch', node, `The option ${text}.`, toSentence(fix)),
     ),
-    ...(summary === null ? [] : partitionWarnings(summary)),
+    ...(summary === null ? [] : partitionWarnings(summary, nodes)),
     ...nodes
       .flatMap(({ placement }) => (placement ? placementFindings(placement) : []))
       .map(([code, message, action]) => warning(code, null, message, action)),
@@ -144,7 +148,7 @@ function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
   });
 }
 
-function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
+function partitionWarnings(summary: ClusterSummary, nodes: readonly UpNode[]): WarningDocument[] {
   const { lost, withoutPrimary, belowMin, incomplete, copying } = summary.partitions;
   const have = (count: number): string => counted(count, 'partition has', 'partitions have');
   const found: WarningDocument[] = [];
@@ -154,7 +158,9 @@ function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
     add(
       'partitions-lost',
       `${have(lost)} lost all replicas.`,
-      'Start the nodes that are down; `keyval cluster partitions --lost` shows where the partitions were hosted. If they cannot return and you have a store, run `keyval cluster load`. Without a store, `keyval cluster settings on-loss=empty` restarts them without their keys, and you can then restore a backup.',
+      `If nodes are down, start them; \`keyval cluster partitions --lost\` shows where the partitions were hosted. ${
+        nodes.some(({ store }) => store !== undefined) ? LOAD_LOST_PARTITIONS : EMPTY_LOST_PARTITIONS
+      }`,
     );
   if (withoutPrimary > 0)
     add(
@@ -335,6 +341,12 @@ function durabilityWarnings({ summary, nodes, witnesses = [] }: ClusterReports):
     found.push(warning('no-store', null, NO_STORE_WARNING, why || fix));
   } else if (why !== '')
     found.push(warning('not-durable-yet', null, 'A crash of all nodes can still lose acknowledged writes.', why));
+  else if (summary?.settings.onLoss === 'empty' && dataReports.length > 0) {
+    const message = 'The setting on-loss is empty, so a restart of all nodes deletes the keys from the store.';
+    found.push(
+      warning('store-not-loaded', null, message, 'To retain them, run `keyval cluster settings on-loss=load`.'),
+    );
+  }
   if (summary === null) return found;
   const { min, replicas, asked } = summary.settings;
   const dataNodes = summary.members.total - summary.members.witnesses;

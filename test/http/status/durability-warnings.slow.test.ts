@@ -21,6 +21,28 @@ scenario('three nodes with default options have no warning until min is 1', { st
   t.deepEqual(Object.keys(warningsOf(c)), ['min-low']);
 });
 
+scenario('a cluster with a store warns for as long as on-loss is empty', { store: DEFAULT_STORE }, async (t, c) => {
+  await c.client.admin().changeSettings({ onLoss: 'empty' });
+  await c.sleep(100);
+  t.regex(warningsOf(c)['store-not-loaded'] ?? '', /deletes the keys .*on-loss=load/);
+  await c.client.admin().changeSettings({ onLoss: 'load' });
+  await c.sleep(100);
+  t.deepEqual(warningsOf(c), {});
+});
+
+for (const [setup, kind, advice] of [
+  [{ store: DEFAULT_STORE }, 'with', 'keyval cluster load'],
+  [{}, 'without', 'on-loss=empty'],
+] as const) {
+  scenario(`lost partitions ${kind} a store get only the advice ${advice}`, setup, async (t, c) => {
+    await c.client.admin().changeSettings({ onLoss: 'stop' });
+    c.kill();
+    c.boot();
+    await c.until(() => c.seats.every(({ node }) => node?.clusterMap?.partitions[0]?.lost));
+    t.deepEqual(warningsOf(c)['partitions-lost']?.match(/keyval cluster load|on-loss=empty/g), [advice]);
+  });
+}
+
 scenario(
   'a new cluster of two data nodes says that it needs both',
   { store: DEFAULT_STORE, nodes: 2 },

@@ -155,6 +155,6 @@ scenario(
     for (const { store } of c.seats) store.choice = SHARED_THROUGH;
     c.boot();
     const { why } = await c.untilLogged('partitions are not loaded');
-    t.regex(String(why), /the best copy is older than what the cluster has stored.*--accept-loss/);
+    t.regex(String(why), /before the cluster last ran without this store.*--accept-loss/);
   },
 );

@@ -8,12 +8,12 @@ import {
   FLOOR_MS,
   LOCAL_BEHIND,
   LOCAL_THROUGH,
+  MIN_1,
   type Setup,
   SHARED_THROUGH,
   type StoredCluster,
   scenario,
   THROUGH,
-  WITNESSED_PAIR,
 } from '../support/stored-cluster.ts';
 
 const LARGE = 'large'.repeat(60_000);
@@ -400,7 +400,7 @@ for (const largeKeys of [0, 10]) {
 
 scenario(
   'S21: a slow snapshot is dated before the writes that were acknowledged during its transfer',
-  { store: LOCAL_BEHIND, replicas: 2, clusterMap: WITNESSED_PAIR.clusterMap },
+  { ...MIN_1, store: LOCAL_BEHIND, replicas: 2 },
   async (t, c) => {
     const standIn = slowStandIn(c, c.primary);
     for (let index = 0; index < 10; index += 1) await c.client.put(`k${index}`, LARGE);

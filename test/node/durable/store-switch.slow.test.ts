@@ -289,7 +289,10 @@ scenario(
     await c.stop();
     last(c).store.choice = DEFAULT_STORE;
     c.boot();
-    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /the best copy is older/);
+    t.regex(
+      String((await c.untilLogged('partitions are not loaded')).why),
+      /before the cluster last ran without this store/,
+    );
   },
 );
 

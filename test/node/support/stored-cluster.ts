@@ -53,11 +53,13 @@ const USUAL: ClusterSettings = {
   },
 };
 
-/** The manual's layout with a witness, in which one of the two data nodes continues alone. */
-export const WITNESSED_PAIR: Setup = {
-  witness: 2,
+/** Nodes that are started with `--min 1`. */
+export const MIN_1: Setup = {
   clusterMap: { ...USUAL.clusterMap, minInSync: 1, own: { ...defaultSettings.own, min: 1 } },
 };
+
+/** The manual's layout with a witness, in which one of the two data nodes continues alone. */
+export const WITNESSED_PAIR: Setup = { ...MIN_1, witness: 2 };
 
 export interface Setup extends Partial<ClusterSettings> {
   /** The seed of the simulation. The default is 1. */
