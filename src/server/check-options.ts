@@ -3,7 +3,6 @@
  * in the defaults that depend on other options. An invalid option causes a KV_USAGE error that names the option.
  */
 
-import { existsSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { formatAddress, isIp, isLoopback, parseAddress } from '../base/address.ts';
@@ -109,15 +108,20 @@ function addressesOf(
 
 /**
  * Validates the options of a node and returns them with all defaults filled in.
+ * @param hasDefaultStore Returns true if a state directory already contains a default store.
  * @throws KeyvalError KV_USAGE if an option is invalid or conflicts with another option.
  */
-export function checkNodeOptions(options: NodeOptions, version: string): CheckedNodeOptions {
+export function checkNodeOptions(
+  options: NodeOptions,
+  version: string,
+  hasDefaultStore: (directory: string) => boolean = () => false,
+): CheckedNodeOptions {
   checkOptionTypes(options);
   const { listen, address, configured, members, joins, peerCount } = addressesOf(options);
   const secret = secretOf(options, listen);
   const isAlone = members.length <= 1 && joins.length === 0;
   const data = dataOf(options, isAlone, configured);
-  const store = storeOf(options, data, configured);
+  const store = storeOf(options, data, configured, data !== null && hasDefaultStore(data));
   const storeMode = explicitValue(options, 'storeMode');
   const lossPolicy = valueOrDefault(options, 'onLoss', 'load');
   // `load` is not an explicit policy, because loading is what a cluster with a store does by default.
@@ -197,9 +201,14 @@ function minOf(min: number | undefined, replicas: number): number {
   );
 }
 
-function storeOf(options: NodeOptions, data: string | null, address: string): CheckedNodeOptions['store'] {
+function storeOf(
+  options: NodeOptions,
+  data: string | null,
+  address: string,
+  isStored: boolean,
+): CheckedNodeOptions['store'] {
   const { store, storeMode, storeAdopt, onLoss, witness } = options;
-  const cause = store === undefined ? optionAgainstDefaultStore(options, data, address) : null;
+  const cause = store === undefined ? optionAgainstDefaultStore(options, data, address, isStored) : null;
   if (store === NO_STORE || cause !== null) {
     const fix = cause === null ? `remove --store ${NO_STORE}` : `name one with --store, because ${cause} implies none`;
     const needs = (what: string): Error => usage(`${what} needs a store; ${witness ? 'a witness has none' : fix}`);
@@ -220,13 +229,18 @@ function storeOf(options: NodeOptions, data: string | null, address: string): Ch
 }
 
 /** Returns the option that declares the keys of a node without `--store` as temporary, or null if there is none. */
-function optionAgainstDefaultStore(options: NodeOptions, data: string | null, address: string): string | null {
+function optionAgainstDefaultStore(
+  options: NodeOptions,
+  data: string | null,
+  address: string,
+  isStored: boolean,
+): string | null {
   if (options.witness) return '--witness';
   if (hasRandomPort(address)) return 'port 0';
   if (options.new && options.data === undefined) return '--new without --data';
   if (data === null) return `--data ${NO_DATA}`;
   // An existing cluster ignores --on-loss, so the option must not remove the store that holds its keys.
-  return options.onLoss === 'empty' && !existsSync(join(data, DEFAULT_STORE_FILE)) ? '--on-loss empty' : null;
+  return options.onLoss === 'empty' && !isStored ? '--on-loss empty' : null;
 }
 
 function hasRandomPort(address: string): boolean {

@@ -30,6 +30,7 @@ import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
 import { processFacts } from '../io/process/process-memory.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { type NodeStore, nodeStore } from '../io/store/node-store.ts';
+import { hasDefaultStore } from '../io/store/store-record.ts';
 import { LivenessThread } from '../io/threads/liveness-thread.ts';
 import { ThreadPool } from '../io/threads/worker-pool.ts';
 import { NodeTls } from '../io/tls/node-tls.ts';
@@ -61,7 +62,10 @@ const BUSY_TURN = 4;
  * and has an example.
  */
 export async function startNode(options: NodeOptions = {}): Promise<RunningNode> {
-  const checked = withDefaultMemoryLimit(checkNodeOptions(await withOwnPeer(options), version), options.maxMemoryBytes);
+  const checked = withDefaultMemoryLimit(
+    checkNodeOptions(await withOwnPeer(options), version, hasDefaultStore),
+    options.maxMemoryBytes,
+  );
   const log = createLog(checked.logLevel);
   const tls = checked.tls && (await NodeTls.open(checked.tls, checked.settings, log));
   try {

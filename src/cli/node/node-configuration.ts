@@ -17,6 +17,7 @@ import { readNamedFile } from '../../io/fs/watched-file.ts';
 import { isOwnAddress } from '../../io/net/acceptor.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { resolveSettings } from '../../io/store/libpq/settings.ts';
+import { hasDefaultStore } from '../../io/store/store-record.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
 import { parseUsers, wildcardWarning } from '../../node/access/users-document.ts';
 import { optionsNamedIn } from '../../protocol/error-texts.ts';
@@ -229,7 +230,7 @@ async function checkWithoutPeers({ advertise: _, witness: _witness, ...options }
 
 async function tryCheckOptions(options: NodeOptions): Promise<CheckedNodeOptions | string> {
   try {
-    return checkNodeOptions(withProcessDefaults(await withOwnPeer(options)), version);
+    return checkNodeOptions(withProcessDefaults(await withOwnPeer(options)), version, hasDefaultStore);
   } catch (error) {
     return messageOf(error);
   }

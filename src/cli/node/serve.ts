@@ -11,6 +11,7 @@ import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
 import { npmParents } from '../../io/process/npm-parent.ts';
 import { SystemMemory } from '../../io/process/process-memory.ts';
 import { startTuning } from '../../io/process/tuned-restart.ts';
+import { hasDefaultStore } from '../../io/store/store-record.ts';
 import { processBytesFor } from '../../node/memory-limits.ts';
 import { checkNodeOptions, withProcessDefaults } from '../../server/check-options.ts';
 import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
@@ -71,7 +72,7 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   });
   const advice = earlyKillAdvice(process.env, npmParents());
   if (advice !== null) log.write('warn', 'the launcher may kill this node before it has stopped', { advice });
-  const { store, settings } = checkNodeOptions(options, version);
+  const { store, settings } = checkNodeOptions(options, version, hasDefaultStore);
   const mode = settings.storeMode ?? DEFAULT_STORE_MODE;
   if (store === null) log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
   else log.write('info', 'keys live in memory and are written to a store', { keptIn: storeName(store.location), mode });

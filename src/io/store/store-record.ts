@@ -4,11 +4,16 @@
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
+import { DEFAULT_STORE_FILE } from '../../durable/store-url.ts';
 import { syncFileNow } from '../fs/sync-file.ts';
 import { attempt } from '../process/proc-files.ts';
 import { PROGRESS_FILE } from './progress-file.ts';
 
 const FILE = 'store-path';
+
+export function hasDefaultStore(directory: string): boolean {
+  return existsSync(join(directory, DEFAULT_STORE_FILE));
+}
 
 /** Returns the absolute path of the recorded file, or null if there is no record. */
 export function recordedStorePath(directory: string): string | null {
