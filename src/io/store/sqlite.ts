@@ -13,6 +13,8 @@ import type { Changes } from './tables.ts';
 import { copyOf, type Dialect, MARK_COLUMNS, ownerOf, SELECT_COPIES, SELECT_OWNER, upsertSql } from './tables.ts';
 
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
+/** Keeps the WAL within the part of a sparse -shm file whose holes are filled. */
+const SPARSE_CHECKPOINT_BYTES = 4 * 1024 * 1024;
 const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
 /**
@@ -20,8 +22,7 @@ const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
  * these pages out of a temporary file.
  */
 const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 0;
-  PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON;
-  PRAGMA temp_store = MEMORY`;
+  PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON; PRAGMA temp_store = MEMORY`;
 const MARK = upsertSql('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
 
@@ -54,6 +55,7 @@ export class Sqlite implements Database {
   #connection: DatabaseSync | null = null;
   /** Detects concurrent changes while the file is open in SQLite's immutable mode. Null in any other mode. */
   #snapshot: SqliteSnapshot | null = null;
+  #checkpointBytes: number = CHECKPOINT_BYTES;
   #hasPieces = true;
   #hasWarnedOfWal = false;
   /** Corruption that was detected between calls, during a checkpoint. The next transaction throws this error. */
@@ -80,6 +82,7 @@ export class Sqlite implements Database {
   async #open(location: string): Promise<void> {
     const hasSparseShm = !this.#isReadOnly && this.#file.hasSparseShm;
     if (hasSparseShm) this.#file.checkShmSpace();
+    this.#checkpointBytes = hasSparseShm ? SPARSE_CHECKPOINT_BYTES : CHECKPOINT_BYTES;
     this.#connection = new DatabaseSync(location, { readOnly: this.#isReadOnly, timeout: 1000 });
     try {
       const [[other] = []] = this.#all("SELECT name FROM sqlite_schema WHERE type = 'table'");
@@ -88,7 +91,7 @@ export class Sqlite implements Database {
           'unfit',
           `the file is another program's database (it has a table ${other}); use a different file`,
         );
-      if (!this.#isReadOnly) this.#connection.exec(PRAGMAS);
+      if (!this.#isReadOnly) this.#connection.exec(`${PRAGMAS}; PRAGMA journal_size_limit = ${this.#checkpointBytes}`);
       // The first write fills the holes for 16 MiB of WAL, so one that changes nothing does it while there is space.
       if (hasSparseShm) this.#connection.exec(`PRAGMA user_version = ${this.#all('PRAGMA user_version')[0]?.[0]}`);
     } catch (cause) {
@@ -162,7 +165,7 @@ export class Sqlite implements Database {
   checkpointIfNeeded(): void {
     try {
       const bytes = this.#file.walBytes;
-      if (bytes <= CHECKPOINT_BYTES || this.#connection?.isTransaction !== false) return;
+      if (bytes <= this.#checkpointBytes || this.#connection?.isTransaction !== false) return;
       const [[, frames, moved] = []] = this.#all('PRAGMA wal_checkpoint(PASSIVE)');
       const isHeldUp = frames !== moved && bytes >= WAL_WARNING_BYTES;
       if (isHeldUp && !this.#hasWarnedOfWal)

@@ -61,10 +61,11 @@ needs('loop-devices', 'mkfs.ext4')(
     const program = [process.execPath, join(import.meta.dirname, 'support/small-blocks.ts'), folderOf(t)];
     const env = { ...process.env, PATH: PATH_WITH_SBIN };
     const { stdout } = await promisify(execFile)('unshare', ['--mount', 'sh', '-c', script, ...program], { env });
-    const { messages, rows, damage } = JSON.parse(stdout);
+    const { messages, rows, damage, walBytes } = JSON.parse(stdout);
     t.is(messages.length, 20);
     for (const message of messages) t.regex(message, /free some space/);
     t.deepEqual({ rows, damage }, { rows: [A], damage: null });
+    t.true(walBytes <= 2 ** 22);
   },
 );
 

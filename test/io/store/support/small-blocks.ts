@@ -1,6 +1,6 @@
 /**
  * Run this with the mount point of a small disk. It fills the disk, tries an oversized batch with ever more free space,
- * and then writes a small batch. It prints the results.
+ * then writes a small batch, and finally a large one on the emptied disk. It prints the results.
  */
 import { appendFileSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
@@ -39,5 +39,10 @@ rmSync(filler);
 await copyIn(store);
 fillDisk(28 * 1024);
 await store.write(batchOf(step(0, [['a', 'one', 1]], { isWhole: true })));
-console.log(JSON.stringify({ messages, ...(await copyIn(store)) }));
+const copy = await copyIn(store);
+
+rmSync(filler);
+await store.write(batchOf(step(0, manyRows(6, 2 ** 20), { partition: 1, isWhole: true })));
+await store.write(batchOf(step(0, [['b', 'two', 1]], { partition: 2, isWhole: true })));
+console.log(JSON.stringify({ messages, ...copy, walBytes: statSync(join(disk, 'keys.db-wal')).size }));
 await store.close();
