@@ -92,7 +92,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
     ...optionProblems(nodes).map(({ node, text, fix }) =>
       warning('option-mismatch', node, `The option ${text}.`, toSentence(fix)),
     ),
-    ...(summary === null ? [] : partitionWarnings(summary, nodes)),
+    ...(summary === null ? [] : partitionWarnings(summary, reports)),
     ...nodes
       .flatMap(({ placement }) => (placement ? placementFindings(placement) : []))
       .map(([code, message, action]) => warning(code, null, message, action)),
@@ -148,7 +148,13 @@ function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
   });
 }
 
-function partitionWarnings(summary: ClusterSummary, nodes: readonly UpNode[]): WarningDocument[] {
+/** Returns whether a data node writes to the cluster's store, or null if no data node has reported. */
+function usesStore({ nodes, witnesses = [] }: ClusterReports): boolean | null {
+  const dataReports = nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
+  return dataReports.length === 0 ? null : dataReports.some(({ store }) => store !== undefined && store.mode !== 'off');
+}
+
+function partitionWarnings(summary: ClusterSummary, reports: ClusterReports): WarningDocument[] {
   const { lost, withoutPrimary, belowMin, incomplete, copying } = summary.partitions;
   const have = (count: number): string => counted(count, 'partition has', 'partitions have');
   const found: WarningDocument[] = [];
@@ -159,7 +165,7 @@ function partitionWarnings(summary: ClusterSummary, nodes: readonly UpNode[]): W
       'partitions-lost',
       `${have(lost)} lost all replicas.`,
       `If nodes are down, start them; \`keyval cluster partitions --lost\` shows where the partitions were hosted. ${
-        nodes.some(({ store }) => store !== undefined) ? LOAD_LOST_PARTITIONS : EMPTY_LOST_PARTITIONS
+        usesStore(reports) === false ? EMPTY_LOST_PARTITIONS : LOAD_LOST_PARTITIONS
       }`,
     );
   if (withoutPrimary > 0)
@@ -330,7 +336,8 @@ function setupWarnings({ summary, nodes, versions }: ClusterReports): WarningDoc
 }
 
 /** Returns the warnings about settings with which acknowledged writes can be lost, or one stopped node stops writes. */
-function durabilityWarnings({ summary, nodes, witnesses = [] }: ClusterReports): WarningDocument[] {
+function durabilityWarnings(reports: ClusterReports): WarningDocument[] {
+  const { summary, nodes, witnesses = [] } = reports;
   const found: WarningDocument[] = [];
   const dataReports = nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
   const reasons = [...new Set(dataReports.flatMap(({ notDurableBecause }) => notDurableBecause ?? []))];
@@ -341,7 +348,7 @@ function durabilityWarnings({ summary, nodes, witnesses = [] }: ClusterReports):
     found.push(warning('no-store', null, NO_STORE_WARNING, why || fix));
   } else if (why !== '')
     found.push(warning('not-durable-yet', null, 'A crash of all nodes can still lose acknowledged writes.', why));
-  else if (summary?.settings.onLoss === 'empty' && dataReports.length > 0) {
+  else if (summary?.settings.onLoss === 'empty' && usesStore(reports)) {
     const message = 'The setting on-loss is empty, so a restart of all nodes deletes the keys from the store.';
     found.push(
       warning('store-not-loaded', null, message, 'To retain them, run `keyval cluster settings on-loss=load`.'),

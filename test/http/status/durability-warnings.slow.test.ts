@@ -30,6 +30,12 @@ scenario('a cluster with a store warns for as long as on-loss is empty', { store
   t.deepEqual(warningsOf(c), {});
 });
 
+scenario('a cache in which only one node has a store gets no advice to load it', {}, async (t, c) => {
+  await c.client.admin().changeSettings({ onLoss: 'empty' });
+  await c.roll(LOCAL_THROUGH, c.seats.slice(0, 1));
+  t.false('store-not-loaded' in warningsOf(c));
+});
+
 for (const [setup, kind, advice] of [
   [{ store: DEFAULT_STORE }, 'with', 'keyval cluster load'],
   [{}, 'without', 'on-loss=empty'],
