@@ -88,7 +88,8 @@ export function defaultDataDirectory(address: string): string {
  */
 export function withProcessDefaults(options: NodeOptions): NodeOptions {
   if (options.data !== undefined) return options;
-  checkNodeOptions(options, '');
+  // The directory is not known yet, so the later check decides about its store.
+  checkNodeOptions(options, '', () => true);
   const { configured } = addressesOf(options);
   return hasRandomPort(configured) ? options : { ...options, data: defaultDataDirectory(configured) };
 }

@@ -121,7 +121,7 @@ export interface NodeOptions {
    * package. With `none`, the keys are held only in memory.
    *
    * Default: the SQLite file `keys.db` in the state directory. It is `none` for a witness, without a state directory,
-   * with port 0, with `onLoss: 'empty'`, and with `new` but no `data`.
+   * with port 0, and with `new` but no `data`. With `onLoss: 'empty'`, a node creates no default store.
    */
   readonly store?: string;
   /**
@@ -552,7 +552,8 @@ export const nodeOptions: NodeOptionTable = {
   store: {
     name: 'store',
     type: { syntax: 'storeUrl', jsType: text },
-    defaultText: 'keys.db in the state directory; none for a witness, or with --data none, --port 0 or --on-loss empty',
+    defaultText:
+      'keys.db in the state directory; not created for a witness, or with --data none, --port 0 or --on-loss empty',
     describe: 'durable store that preserves the keys when all nodes stop',
   },
   storeMode: {

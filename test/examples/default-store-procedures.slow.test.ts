@@ -52,6 +52,19 @@ test.serial("onLoss: 'empty' neither removes nor empties the default store of an
   t.deepEqual(await run({ data, onLoss: 'empty' }, (kv) => Promise.all([kv.get('a'), kv.get('b')])), ['kept', 'added']);
 });
 
+test.serial("a cache with onLoss: 'empty' does not return to a default store that it has left", async (t) => {
+  const data = folderFor(t);
+  const storeOf = async (kv: Client) => (await kv.status()).nodes.map((node) => 'store' in node && node.store);
+  await run({ data }, (kv) => kv.put('a', 'old'));
+  await run({ data, store: 'none' }, (kv) => until(async () => !(await storeOf(kv))[0]));
+  await run({ data, onLoss: 'empty' }, async (kv) => {
+    await kv.put('b', 'cached');
+    t.is(await kv.get('a'), null);
+    t.regex(JSON.stringify(await kv.status()), /runs with --on-loss empty/);
+    t.deepEqual(await storeOf(kv), [false]);
+  });
+});
+
 test.serial('a node says why it cannot adopt its default store while the cluster version is held', async (t) => {
   await using node = await start({ data: folderFor(t), storeAdopt: '0123456789abcdef', holdVersion: 9 });
   const readiness = async () => (await fetch(`http://${node.address}/readyz`)).text();

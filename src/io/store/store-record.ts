@@ -11,8 +11,10 @@ import { PROGRESS_FILE } from './progress-file.ts';
 
 const FILE = 'store-path';
 
+/** Returns true if the node has last used the directory's default store, and that file still exists. */
 export function hasDefaultStore(directory: string): boolean {
-  return existsSync(join(directory, DEFAULT_STORE_FILE));
+  const path = resolve(directory, DEFAULT_STORE_FILE);
+  return recordedStorePath(directory) === path && existsSync(path);
 }
 
 /** Returns the absolute path of the recorded file, or null if there is no record. */

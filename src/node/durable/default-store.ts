@@ -66,6 +66,8 @@ export class DefaultStore {
       return `this node has no --store, but its state directory was used with ${ports.otherStore}; restart it with that --store or, if the default store holds its current keys, start it once with --store ${this.#own.session.store.name}`;
     }
     if (!hasDurableDefaults(settings)) return UNFINISHED_UPGRADE;
+    const { address, own } = this.#context.settings;
+    if (own.onLoss === 'empty') return `${address} runs with --on-loss empty; restart it without that option`;
     const other = agreement.memberWithoutSqlite();
     if (other !== null)
       return `${other} runs without a SQLite store; restart it without --store, --data none and --on-loss empty`;

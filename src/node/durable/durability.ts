@@ -506,13 +506,13 @@ export class Durability implements Flushable {
     const { clusterMap, agreement, elected, members, replicas, settings } = this.#context;
     if (clusterMap === null || clusterMap.store !== undefined || settings.isWitness) return null;
     const other = agreement.memberWithStore();
-    const { adoptionObstacle } = this.selection;
-    if (other === null && adoptionObstacle === null) return null;
+    const { adoptionBlocker } = this.selection;
+    if (other === null && adoptionBlocker === null) return null;
     const isInitial = clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
     const isUnserved = isInitial && replicas.some((replica) => replica?.core.isEmpty === true);
     const isWaiting = isUnserved || [...elected].some((id) => this.awaitsStore(id));
     if (!isWaiting) return null;
-    if (adoptionObstacle !== null) return `--store-adopt waits for the default store, because ${adoptionObstacle}`;
+    if (adoptionBlocker !== null) return `--store-adopt waits for the default store, because ${adoptionBlocker}`;
     return `${other} was started with another --store than this node; restart the nodes with the same --store and --store-mode`;
   }
 

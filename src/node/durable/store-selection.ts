@@ -158,7 +158,7 @@ export class StoreSelection {
   }
 
   /** Why this node cannot open the default store that it is to adopt, or null if nothing prevents that. */
-  get adoptionObstacle(): string | null {
+  get adoptionBlocker(): string | null {
     return this.#wanted?.session.store.mayAdopt ? this.#obstacle : null;
   }
 
