@@ -42,7 +42,7 @@ export class SimDatabase {
   /** The highest revision that was ever committed for each partition. */
   readonly #highest: Map<number, Revision> = new Map();
   /** The highest committed revision of each partition at the time when a backup was last restored. */
-  #highestAtRestore: ReadonlyMap<number, Revision> = new Map();
+  #highestAtRestore: Map<number, Revision> = new Map();
 
   copyOf(partition: number): SimCopy {
     return this.copies.get(partition) ?? { partition, writerEpoch: 0, writer: '', mark: null, rows: new Map() };
@@ -135,6 +135,12 @@ export class SimDatabase {
       this.wasHarmed = true;
       this.#highestAtRestore = new Map(this.#highest);
     };
+  }
+
+  /** Records that the last restore has also discarded the database `other`, whose machine was added after the backup. */
+  recordDiscarded(other: SimDatabase): void {
+    for (const [partition, highest] of other.#highest)
+      if (!this.mayHaveUndone(partition, highest)) this.#highestAtRestore.set(partition, highest);
   }
 
   /** Corrupts one byte of the row for `key` without updating the row's checksum. */

@@ -96,12 +96,14 @@ export class Restarts extends RunPart {
       cluster.world.trace.line('fault', 'all nodes are killed, and their disks are restored');
       this.#events.restoring();
       this.pending += 1;
+      const added = cluster.seats.filter((seat) => !seats.includes(seat));
       for (const seat of cluster.seats) {
         if (seats.includes(seat)) cluster.crashNode(seat, true);
         else cluster.removeSeat(seat);
         seat.lastMap = null;
       }
       for (const putBack of restores) putBack();
+      for (const { store } of seats) for (const seat of added) store.local.recordDiscarded(seat.store.local);
       this.counters.count('disksRestored');
       onRestored();
       cluster.holdStarts(RESTORE_MS + cluster.wallClockSpreadMs);

@@ -24,6 +24,11 @@ test('H33: a stand-in whose copy does not fit need not match the shared store', 
 for (const [seed, title, event] of [
   [100_750_926, 'S14: a rescue file need not be loaded while on-loss is empty', 'incompleteStops'],
   [100_751_191, 'R9: a restart is judged by the on-loss policy of its own command after a restore', 'disksRestored'],
+  [
+    100_771_496,
+    'S11: a restore of all disks may lose a write that only nodes added since then had stored',
+    'disksRestored',
+  ],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     const { breach, counters } = await runSeed(runOptions(seed, DEFAULT_MIX), false);
