@@ -92,6 +92,7 @@ async function runTests(): Promise<number> {
   if (resultLog !== null)
     for (const skip of skipped) saveResult(resultLog, { name: skip.title, passed: 0, failures: skipFailures([skip]) });
   const runs: Promise<GroupResult>[] = [];
+  const directoriesBefore = defaultDirectories();
   for (const groups of planRounds(files, facts)) {
     const started = groups.map(runGroup);
     runs.push(...started);
@@ -107,7 +108,15 @@ async function runTests(): Promise<number> {
   for (const { report } of results) console.log(`\n${report.join('\n')}`);
   const skips = [...skipped, ...findSkips(results.flatMap(({ progress }) => progress).join('\n'))];
   if (skips.length > 0) console.log(`\n${describeSkips(skips)}`);
-  return results[0]?.exitCode ?? (skipped.length > 0 ? 0 : 1);
+  const leftovers = [...defaultDirectories().difference(directoriesBefore)];
+  if (leftovers.length > 0)
+    console.log(`\n  ✘ A test has left ${leftovers.join(', ')} behind. Give its node a data option, or data: 'none'.`);
+  return (results[0]?.exitCode ?? (skipped.length > 0 ? 0 : 1)) || Math.min(leftovers.length, 1);
+}
+
+/** Returns the checkout's default state directories. A test that gets the same port later would load their keys. */
+function defaultDirectories(): Set<string> {
+  return new Set(globSync('keyval-data/*', { cwd: root }));
 }
 
 interface GroupResult {

@@ -41,7 +41,8 @@ async function setUp(t: ExecutionContext): Promise<Scene> {
   const listen = `127.0.0.1:${await reservePort()}`;
   const maxLeaseMs = defaultMaxLeaseSeconds * 1000;
   relay.targetPort = Number(listen.split(':')[1]);
-  const node = await startNode({ listen, advertise: address, maxLeaseMs, partitions: 4, logLevel: 'silent' });
+  const options = { listen, advertise: address, maxLeaseMs, partitions: 4 };
+  const node = await startNode({ ...options, data: 'none', logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
   const rival = await node.client({ renewal: 'main' });

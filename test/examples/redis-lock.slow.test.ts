@@ -39,7 +39,7 @@ async function setUp(t: ExecutionContext): Promise<Scene> {
   const url = `redis://${await relay.listen()}/1`;
   relay.targetPort = await reservePort();
   const [listen, maxLeaseMs] = [`127.0.0.1:${relay.targetPort}`, defaultMaxLeaseSeconds * 1000];
-  const node = await startNode({ listen, maxLeaseMs, partitions: 4, logLevel: 'silent' });
+  const node = await startNode({ listen, data: 'none', maxLeaseMs, partitions: 4, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
   const rival = await node.client({ renewal: 'main' });

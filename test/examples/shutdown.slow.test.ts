@@ -46,7 +46,7 @@ async function setUp(t: ExecutionContext): Promise<Scene> {
   const address = await relay.listen();
   relay.targetPort = await reservePort();
   const listen = `127.0.0.1:${relay.targetPort}`;
-  const node = await startNode({ listen, advertise: address, partitions: 1, logLevel: 'silent' });
+  const node = await startNode({ listen, advertise: address, data: 'none', partitions: 1, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
   const observer = await node.client({ renewal: 'main' });
