@@ -148,9 +148,13 @@ function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
   });
 }
 
+function dataNodesOf({ nodes, witnesses = [] }: ClusterReports): UpNode[] {
+  return nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
+}
+
 /** Returns whether a data node writes to the cluster's store, or null if no data node has reported. */
-function usesStore({ nodes, witnesses = [] }: ClusterReports): boolean | null {
-  const dataReports = nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
+function usesStore(reports: ClusterReports): boolean | null {
+  const dataReports = dataNodesOf(reports);
   return dataReports.length === 0 ? null : dataReports.some(({ store }) => store !== undefined && store.mode !== 'off');
 }
 
@@ -337,9 +341,9 @@ function setupWarnings({ summary, nodes, versions }: ClusterReports): WarningDoc
 
 /** Returns the warnings about settings with which acknowledged writes can be lost, or one stopped node stops writes. */
 function durabilityWarnings(reports: ClusterReports): WarningDocument[] {
-  const { summary, nodes, witnesses = [] } = reports;
+  const { summary } = reports;
   const found: WarningDocument[] = [];
-  const dataReports = nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
+  const dataReports = dataNodesOf(reports);
   const reasons = [...new Set(dataReports.flatMap(({ notDurableBecause }) => notDurableBecause ?? []))];
   const why = reasons.map(toSentence).join(' ');
   if (dataReports.length > 0 && dataReports.every(({ store }) => store === undefined)) {
