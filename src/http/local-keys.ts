@@ -67,6 +67,7 @@ function addKeys(call: Call, replicas: readonly PartitionReplica[], span: KeySpa
 async function settled({ node }: Call, { gate, id }: PartitionReplica): Promise<void> {
   if (!gate?.isUnsettled) return;
   const position = gate.notes.lastChange;
+  gate.requestSettled();
   for (let ms = 0; gate.settled < position; ms += SETTLE_POLL_MS) {
     if (gate.stall !== null || ms >= SETTLE_MS_MAX)
       throw new KeyvalError('KV_NO_QUORUM', gate.stall ?? `partition ${id} is waiting for the durable store`);

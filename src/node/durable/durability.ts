@@ -29,7 +29,7 @@ import type { Replicator } from '../replication/replicator.ts';
 import { awaitedSource } from './copy-loader.ts';
 import type { CopyPreloader } from './copy-preloader.ts';
 import { DurablePartition } from './durable-partition.ts';
-import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
+import { AWAITS_VERSION, decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
 import { trimNotes } from './notes-budget.ts';
 import { OrderlyStop } from './orderly-stop.ts';
 import { OwnStore } from './own-store.ts';
@@ -240,6 +240,12 @@ export class Durability implements Flushable {
     else sendMessage(members.peerOf(slot), message);
   };
 
+  requestSettled({ id, firstEpoch, entry }: DurablePartition, position: number): void {
+    if (entry.primary === NO_MEMBER || (this.#context.clusterMap?.settings.clusterVersion ?? 0) < AWAITS_VERSION)
+      return;
+    this.#send(entry.primary, { kind: 'awaits', rows: [[id, firstEpoch, position]] });
+  }
+
   /** Handles a STOR frame from another node. Returns false if the frame is malformed. */
   frame(peer: Peer, body: Uint8Array): boolean {
     const message = decodeMessage(body);
@@ -265,6 +271,12 @@ export class Durability implements Flushable {
         for (const row of message.rows) {
           const partition = this.#partitions.get(row[0]);
           if (partition !== undefined) this.orderlyStop.flush.onFinalCommit(partition, row);
+        }
+        return;
+      case 'awaits':
+        for (const [id, firstEpoch, position] of message.rows) {
+          const partition = this.#partitions.get(id);
+          if (partition?.firstEpoch === firstEpoch) this.#settling.onAwaited(partition, position);
         }
         return;
       case 'reachable':

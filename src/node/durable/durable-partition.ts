@@ -12,7 +12,8 @@ import { type ChangeFlag, ChangeTracker } from '../../keyspace/change-tracker.ts
 import type { KeyRange } from '../../keyspace/key-range.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
-import { WriteKind } from '../../protocol/operations.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOfEntry, WriteKind } from '../../protocol/operations.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
 import type { UnsettledChanges } from '../../state/snapshot/change-parts.ts';
@@ -38,6 +39,7 @@ const SAMPLES_MAX = 256;
 interface Host {
   readonly heldBytes: number;
   readonly changed: ChangeFlag;
+  requestSettled(partition: DurablePartition, position: number): void;
 }
 
 export class DurablePartition {
@@ -73,6 +75,7 @@ export class DurablePartition {
    * snapshot does not contain this flag, so the flag is null after a snapshot, until the primary's next report.
    */
   lacksSettledRows: boolean | null = false;
+  #requestedPosition = 0;
   #refused: readonly RejectedRow[] = [];
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
@@ -307,20 +310,48 @@ export class DurablePartition {
    */
   holdRead(to: ReplyTarget, at: number, kind: number = READ): void {
     this.held.hold(to, at, this.notes.lastChange, kind);
+    this.requestSettled();
+  }
+
+  /** On a backup, asks the primary to report when the latest change is settled, instead of at its next tick (S5). */
+  requestSettled(): void {
+    if (this.primary !== null || this.#requestedPosition >= this.notes.lastChange) return;
+    this.#requestedPosition = this.notes.lastChange;
+    this.#node.requestSettled(this, this.#requestedPosition);
   }
 
   /** Calls `send` to reply to a read once the current state is durably stored. */
   deferRead(to: ReplyTarget, messageId: number, send: () => void): void {
     this.held.defer(to, messageId, this.notes.lastChange, send);
+    this.requestSettled();
   }
 
   /**
    * Holds back a write's reply, which starts at offset `at` in the output buffer of `to`, until the write is durably
-   * stored. The request is `bytes[start, end)`, and `kind` is its `WriteKind`.
+   * stored. Like a read, a write that has changed nothing waits only if one of its keys is unsettled. The request is
+   * `bytes[start, end)`, and `kind` is its `WriteKind`.
    */
   holdWrite(to: ReplyTarget, at: number, kind: number, bytes: Uint8Array, start: number, end: number): void {
-    this.held.hold(to, at, this.notes.lastChange, writtenHashesOf(kind, bytes, start, end));
+    const { lastChange } = this.notes;
+    const mayBeSettled = lastChange < this.replica.applied && this.#refused.length === 0;
+    if (mayBeSettled && !this.hasUnsettledKey(kind, bytes, start, end)) return;
+    this.held.hold(to, at, lastChange, writtenHashesOf(kind, bytes, start, end));
     if (!this.isUnsettled) this.settle(0);
+  }
+
+  /** Returns true if any key of a request with a log entry has a change that is not durably stored yet. */
+  hasUnsettledKey(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    if (!this.isUnsettled) return false;
+    const keyEnd = keyEndOf(bytes, start);
+    const { keys } = operationOfEntry(kind) as OperationRow;
+    if (keys === null) return this.#isNameUnsettled(bytes, start + WRITE_KEY, keyEnd);
+    for (const key = keys.keysIn(bytes, keyEnd, end); key.next();)
+      if (!key.isChannel && this.#isNameUnsettled(bytes, key.keyStart, key.keyEnd)) return true;
+    return false;
+  }
+
+  #isNameUnsettled(key: Uint8Array, start: number, end: number): boolean {
+    return this.isKeyUnsettled(this.replica.state.keys.find(key, start, end), key, start, end);
   }
 }
 

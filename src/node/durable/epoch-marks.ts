@@ -39,6 +39,8 @@ export class EpochWatermarks {
   readonly primary: PartitionPrimary;
   /** The settled log position that was last sent to the followers. */
   sentPosition = 0;
+  /** The highest log position for which a follower holds back a read. */
+  awaitedPosition = 0;
   /** Maps a node to the log position that its store has reached, and to the incarnation that reported this position. */
   readonly #marks: Map<NodeId, Watermark> = new Map();
   #highest: Revision = NO_REVISION;

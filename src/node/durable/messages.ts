@@ -41,6 +41,8 @@ export type StoreMessage =
    * copies lack rejected rows (S31).
    */
   | { readonly kind: 'settled'; readonly rows: readonly SettledRow[]; readonly incomplete?: readonly number[] }
+  /** Asks a primary to send `settled` as soon as it has reached these positions (S5). It needs `AWAITS_VERSION`. */
+  | { readonly kind: 'awaits'; readonly rows: readonly SettledRow[] }
   /** Tells a primary that the sender can write to the shared store (S12). */
   | { readonly kind: 'reachable' }
   /** Tells the commander which stored copies the sender could load (S15, S29). */
@@ -54,6 +56,8 @@ export type StoreMessage =
   | { readonly kind: 'stops'; readonly rows: readonly StopReport[] }
   /** Sent by the commander to explain why partitions have not been loaded from the store yet. */
   | { readonly kind: 'obstacles'; readonly rows: readonly (Obstacle & { readonly partition: number })[] };
+
+export const AWAITS_VERSION = 10;
 
 /** Sends a store message to the member in `slot`, which may be this node. */
 export type Send = (slot: number, message: StoreMessage) => void;
@@ -115,6 +119,7 @@ const schema = v.variant('kind', [
   }),
   v.object({ kind: v.literal('offer-deferred') }),
   v.object({ kind: v.literal('reachable') }),
+  v.object({ kind: v.literal('awaits'), rows: v.array(v.tuple([partition, u32, u48])) }),
   v.object({ kind: v.literal('final-commits'), rows: v.array(v.tuple([partition, u32, u48])) }),
   v.object({ kind: v.literal('stops'), rows: v.array(stopReport) }),
   v.object({ kind: v.literal('copies'), rows: v.array(report), rosters: v.array(roster) }),

@@ -50,7 +50,18 @@ export class Settling {
   }
 
   settle(partition: DurablePartition): void {
-    partition.settle(this.#marksOf(partition)?.settledPosition(this.#context.clusterMap as ClusterMap) ?? 0);
+    const marks = this.#marksOf(partition);
+    partition.settle(marks?.settledPosition(this.#context.clusterMap as ClusterMap) ?? 0);
+    if (marks !== null && marks.sentPosition < Math.min(marks.awaitedPosition, partition.settled))
+      this.#sendSettled([marks]);
+  }
+
+  /** Handles a follower's request to report each advance of the settled position until it has reached `position`. */
+  onAwaited(partition: DurablePartition, position: number): void {
+    const marks = this.#marksOf(partition);
+    if (marks === null) return;
+    marks.awaitedPosition = Math.max(marks.awaitedPosition, position);
+    this.settle(partition);
   }
 
   /**

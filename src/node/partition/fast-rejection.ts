@@ -40,7 +40,7 @@ const UNLOGGED_MAX = 2 ** 20;
  * Rejects the request in `bytes[start, end)` without a log entry if it is certain to fail. Returns true if it did so.
  */
 export function rejectWithoutEntry(
-  { state, lease }: PartitionPrimary,
+  { state, lease, replica }: PartitionPrimary,
   kind: number,
   attachment: number,
   to: ReplyTarget,
@@ -70,7 +70,7 @@ export function rejectWithoutEntry(
   const operation = slot < 0 ? 0 : keys.operation(slot);
   const revisionMatches =
     epoch === readU32(bytes, start + WRITE_EPOCH) && operation === readI32(bytes, start + WRITE_OPERATION);
-  if (revisionMatches || !lease.holds) return false;
+  if (revisionMatches || replica.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) || !lease.holds) return false;
   replyDone(to, messageId, codec.DoneOutcome.refused, epoch, operation);
   return true;
 }

@@ -218,16 +218,7 @@ export class LoggedReads {
   /** Returns the gate that delays the reply until the durable store has the keys, or null if it has them (S11). */
   #gateFor(kind: number, bytes: Uint8Array, start: number, end: number): DurablePartition | null {
     const { gate } = this.#partition.replica;
-    if (!gate?.isUnsettled) return null;
-    const keyEnd = write.keyEndOf(bytes, start);
-    if (kind === WriteKind.read) return this.#isUnsettled(gate, bytes, start + write.WRITE_KEY, keyEnd) ? gate : null;
-    for (const key = operationsIn(bytes, keyEnd, end); key.next();)
-      if (this.#isUnsettled(gate, bytes, key.keyStart, key.keyEnd)) return gate;
-    return null;
-  }
-
-  #isUnsettled(gate: DurablePartition, bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
-    return gate.isKeyUnsettled(this.#partition.state.keys.find(bytes, keyStart, keyEnd), bytes, keyStart, keyEnd);
+    return gate?.hasUnsettledKey(kind, bytes, start, end) ? gate : null;
   }
 }
 
