@@ -41,6 +41,7 @@ export const WARNING_SEVERITIES = {
   'memory-rejections': 'info',
   'quota-nearly-full': 'info',
   'redis-rejections': 'info',
+  'redis-order-slow': 'info',
   'redis-collection-large': 'info',
   'redis-collection-nearly-full': 'info',
   'store-excess-writes': 'info',

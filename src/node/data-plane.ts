@@ -28,6 +28,7 @@ import type { PrimaryHost } from './partition/primary-host.ts';
 import { RenewalReplies } from './partition/renewal-replies.ts';
 import { StaleReads } from './partition/stale-reads.ts';
 import { StrictReads } from './partition/strict-reads.ts';
+import type { WaveProgress } from './partition/wave-spans.ts';
 import { Leases } from './peers/leases.ts';
 import type { Peer } from './peers/peer.ts';
 import { RoundTrips } from './peers/round-trips.ts';
@@ -74,6 +75,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly parked: ParkedRequests;
   readonly polls: Polls;
   readonly turns: Turns;
+  readonly waveProgress: WaveProgress = { effective: 0 };
   /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
   readonly evictor: Evictor;

@@ -9,6 +9,7 @@
 import { FAILED_BYTES, FAILED_REASON, multiGetKeys, transactionKeys } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
+import { WAVE_VERSION } from './limits.ts';
 import { LOADED_FAILURES } from './load-codec.ts';
 import * as op from './opcode.ts';
 import type { OperationRow, OperationSpec } from './operation-row.ts';
@@ -261,6 +262,13 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: null, keys: null, permission: 'none',
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
+  },
+  WAVE: {
+    feature: 'a wave of requests', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, keys: null, permission: 'none', minVersion: WAVE_VERSION,
+    reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   PING: {

@@ -28,6 +28,7 @@ export const HASH = 0x48415348;
 export const STGE = 0x53544745;
 export const DROP = 0x44524f50;
 export const BTCH = 0x42544348;
+export const WAVE = 0x57415645;
 export const LOAD = 0x4c4f4144;
 export const PING = 0x50494e47;
 export const STAT = 0x53544154;

@@ -121,7 +121,7 @@ export class Connection implements ChannelHandler {
     this.activeAtMs = this.openedAtMs;
     this.remoteAddress = channel.remoteAddress;
     this.remoteHost = channel.remoteAddress.replace(/:\d+$/, '');
-    this.scheduler = new Scheduler(gateway.executor, gateway.settings.order === 'strict');
+    this.scheduler = new Scheduler(gateway.executor, () => gateway.stats.countDelayed(gateway.node.context.nowMs));
     this.#channel = channel;
     this.#backlog = new Backlog(gateway.node.context.ports.clock);
     this.#output = new Output(channel, gateway.node.context.ports.turn, gateway.stats, () => this.resume());
@@ -231,7 +231,7 @@ export class Connection implements ChannelHandler {
   }
 
   #startNext(): boolean {
-    if (this.scheduler.size >= PENDING_MAX) return false;
+    if (this.scheduler.size >= PENDING_MAX || !this.scheduler.trySetOrder(this.gateway.isStrict)) return false;
     const { buffers } = this.gateway;
     const expectedBytes = this.scheduler.valueCount * INLINE_VALUE_BYTES_MAX;
     if (this.#unsubmitted.length > 0) {

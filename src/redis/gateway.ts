@@ -20,6 +20,7 @@ import { OutageError, RestrictionError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
+import { hasWaves, Waves } from './execution/waves.ts';
 import { ListWaits } from './list-waits.ts';
 import { Listings } from './listings.ts';
 import { OtherNodes } from './other-nodes.ts';
@@ -31,7 +32,8 @@ import { LimitedWarning } from './warnings.ts';
 
 export interface RedisSettings {
   readonly crossSlot: 'reject' | 'split';
-  readonly order: 'slot' | 'strict';
+  /** Undefined for the default, which is `strict` once the cluster's version has waves. */
+  readonly order: 'slot' | 'strict' | undefined;
   readonly allowsFlush: boolean;
 }
 
@@ -83,7 +85,7 @@ export class RedisGateway {
     this.keys = new NativeKeys(node, clients);
     this.transactions = new Transactions(node, this.keys);
     this.broker = new Broker(node.context, clients);
-    this.executor = new Executor(this.keys, this.transactions, this.toReply);
+    this.executor = new Executor(this.keys, this.transactions, new Waves(node.context, this.keys), this.toReply);
     const others = new OtherNodes(node.context, clients);
     this.scripts = new Scripts(node.context.ports.clock, others);
     this.census = new Census(node.context, this.broker, others);
@@ -99,6 +101,12 @@ export class RedisGateway {
     if (action === 'get-cursor') return this.cursors.use(user, id);
     if (action === 'get-script') return this.scripts.get({ name: user }, id)?.source;
     return action === 'flush-scripts' ? this.scripts.forget({ name: user }) : this.census.onQuery(action, id);
+  }
+
+  /** True if all commands of a connection take effect in order (X7). */
+  get isStrict(): boolean {
+    const { order } = this.settings;
+    return order === undefined ? hasWaves(this.node.context) : order === 'strict';
   }
 
   get connections(): ReadonlySet<Connection> {

@@ -181,7 +181,7 @@ export function checkNodeOptions(
     http: httpSettingsOf(options),
     redis: {
       crossSlot: valueOrDefault(options, 'redisCrossSlot'),
-      order: valueOrDefault(options, 'redisOrder'),
+      order: options.redisOrder,
       allowsFlush: options.redisFlush === true,
     },
     gossip: valueOrDefault(options, 'gossip'),

@@ -264,8 +264,8 @@ export interface NodeOptions {
    */
   readonly redisCrossSlot?: 'reject' | 'split';
   /**
-   * With `slot`, the default, a Redis client's pipelined commands take effect in order if they share a hash tag. With
-   * `strict`, all of them do, which is slower.
+   * With `strict`, a Redis client's pipelined commands take effect in order. With `slot`, those in database 0 do so only
+   * if they share a hash tag, which is faster if the primaries are spread. Default: `strict` from cluster version 10.
    */
   readonly redisOrder?: 'slot' | 'strict';
   /** Whether Redis clients may use FLUSHDB and FLUSHALL, which also delete the keys of locks. Default: false. */
@@ -505,8 +505,8 @@ const protocolOptions = {
   redisOrder: {
     name: 'redis-order',
     type: either('slot', 'strict'),
-    defaultValue: 'slot',
-    describe: 'whether Redis database 0 orders pipelined commands for each hash tag (slot) or for all keys (strict)',
+    defaultText: 'strict, or slot below cluster version 10',
+    describe: 'whether Redis database 0 orders pipelined commands for all keys (strict) or for each hash tag (slot)',
   },
   redisFlush: {
     name: 'redis-flush',

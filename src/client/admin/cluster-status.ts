@@ -81,6 +81,8 @@ export interface NodeFacts {
   readonly redisRejections?: number;
   /** Present if the node has written a Redis collection above half of its size limit in the last hour. */
   readonly hasLargeCollection?: boolean;
+  /** True if many Redis commands have waited for others with different hash tags within the last hour. */
+  readonly isSlowedByRedisOrder?: boolean;
   /**
    * The five largest Redis collections above three quarters of their size limit, of which this node is the primary.
    * Absent if there are none.

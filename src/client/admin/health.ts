@@ -132,7 +132,7 @@ export function criticalZoneText(zone: string): string {
 }
 
 interface RedisProblem {
-  readonly code: 'redis-rejections' | 'redis-collection-large' | 'redis-collection-nearly-full';
+  readonly code: 'redis-rejections' | 'redis-order-slow' | 'redis-collection-large' | 'redis-collection-nearly-full';
   readonly text: string;
   readonly fix: string;
 }
@@ -146,7 +146,7 @@ function describeCollection(key: string | undefined): string {
   return `The Redis collection '${key}'${alias}`;
 }
 
-/** Describes the Redis commands that a node has rejected for their hash tags or size, or may soon reject. */
+/** Describes the Redis commands that a node has rejected or delayed for their hash tags or size, or may soon reject. */
 export function redisProblems(facts: UpNode): RedisProblem[] {
   const { endpoint, redisRejections, hasLargeCollection, nearlyFullCollections = [] } = facts;
   const problems: RedisProblem[] = [];
@@ -155,6 +155,12 @@ export function redisProblems(facts: UpNode): RedisProblem[] {
       code: 'redis-rejections',
       text: `${endpoint} has rejected ${counted(redisRejections, 'Redis command')} with CROSSSLOT or as too large, which cache libraries may not report`,
       fix: "search the node's log for 'Redis command rejected'; split commands and collections that are too large, and avoid CROSSSLOT by using one numbered database",
+    });
+  if (facts.isSlowedByRedisOrder)
+    problems.push({
+      code: 'redis-order-slow',
+      text: `${endpoint} has delayed many Redis commands in the last hour, to keep each connection's order across hash tags in database 0`,
+      fix: 'use a numbered database, which starts empty, or more connections; if only the commands that share a hash tag need their order, start the nodes with --redis-order slot',
     });
   if (hasLargeCollection)
     problems.push({

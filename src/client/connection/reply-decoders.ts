@@ -256,6 +256,7 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
     case op.GOTK:
       return operation.opcode === op.GETK && bytes >= codec.GOT_VALUE && isAsFreshAsRequested(operation, frame, bytes);
     case op.DONE:
+      if (isEarlyWrite(operation, frame)) return bytes >= codec.DONE_PAYLOAD;
       return (operation.row.reply === op.DONE || operation.isLogged) && bytes >= doneBytes(operation, frame);
     case op.COPY:
       return operation.isCached && isCopy(frame.buffer, frame.bodyStart, frame.bodyEnd);
@@ -281,17 +282,16 @@ function isAsFreshAsRequested(operation: Operation, frame: FrameDecoder, bytes: 
   return !isStale || (operation.isStale && bytes >= codec.GOT_STALE_VALUE);
 }
 
-/** Returns true if a write reply (DONE) reports that the write has overtaken the predecessor that it named (R29). */
-export function isEarlyWrite({ flags, isLogged }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
+/** Returns true if a DONE reply reports that the request has overtaken one that it must follow (R29, R32). */
+export function isEarlyWrite({ flags, isLogged, wave }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
   return (
-    (isLogged || (flags & WriteFlag.follows) !== 0) &&
+    (isLogged || wave !== null || (flags & WriteFlag.follows) !== 0) &&
     buffer[bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.early
   );
 }
 
 /** Returns the minimum length of a write reply (DONE). A successful increment has the new value after the revision. */
 function doneBytes(operation: Operation, frame: FrameDecoder): number {
-  if (isEarlyWrite(operation, frame)) return codec.DONE_PAYLOAD;
   if (operation.opcode === op.ATOM || operation.opcode === op.RATE || operation.opcode === op.RSRV)
     return operation.row.replyBytesMin;
   const applied = frame.buffer[frame.bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.applied;

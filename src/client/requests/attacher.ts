@@ -57,6 +57,7 @@ export class Attacher {
     const issued = tickets?.get(write.partition);
     // Like any write, it is not risked on a connection that may have died during a pause or a lease of silence (R22).
     if (issued === undefined || nowMs - lastReceivedAtMs > leaseMs || pauses.resumedAtMs > welcomedAtMs) return false;
+    if (write.wave !== null) return false;
     if (attachment.hasRequested || write.isLarge || leaseMs > leaseLimitMs || ordersAmbiguousWrites) return false;
     const elapsedMs = Math.max(0, nowMs - welcomedAtMs);
     // The primary accepts a time from the last lease, but none in its future.

@@ -36,6 +36,7 @@ import { Retries } from './retries.ts';
 import { Sender } from './sender.ts';
 import { NO_SEQUENCE, Session } from './session.ts';
 import { Waiting } from './waiting.ts';
+import type { WaveCalls } from './wave.ts';
 
 /**
  * The timeout of a PING that tests a connection. It is long enough for successive PINGs to overlap, so that a reply is
@@ -234,6 +235,11 @@ export class Dispatcher implements LinkOwner {
     if (OwnWrites.running > 0) OwnWrites.observe(operation, this.order);
     if (this.order.sweeps.isActive) this.order.sweepKeysOf(operation);
     this.#sender.attempt(operation, true);
+  }
+
+  /** Makes calls whose requests take effect in order (R32). Returns the number of calls that belong to the wave. */
+  startWave<T>(calls: WaveCalls<T>): number {
+    return this.#sender.startWave(calls);
   }
 
   /** Sends a request that does not count as active, so it has no deadline and does not keep the process alive. */

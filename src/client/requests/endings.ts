@@ -139,6 +139,11 @@ export class Endings {
     }
     operation.unlisten?.();
     operation.unlisten = null;
+    this.returnSequence(operation);
+  }
+
+  /** Lets the session's window pass a request's sequence number. */
+  returnSequence(operation: Operation): void {
     this.#attachmentOf(operation)?.acknowledge(operation.sequence);
   }
 

@@ -23,6 +23,7 @@ import type { Key } from '../input/key-buffer.ts';
 import type { LockProgress } from '../input/lock-options.ts';
 import type { KeyUse } from '../order/key-lists.ts';
 import { NO_SEQUENCE } from './session.ts';
+import type { Wave } from './wave.ts';
 
 /** Resolves the caller's promise with the result of a request. */
 export type Settle = (result: unknown) => void;
@@ -101,6 +102,9 @@ export class Operation {
   ordering: Ordering | null = null;
   /** True for a read that neither waits for the client's other operations on its key nor delays them (R29). */
   isUnordered = false;
+  /** The wave to which the request belongs (R32), and its index there. */
+  wave: Wave | null = null;
+  waveIndex = 0;
 
   // The remaining fields track the request across attempts.
   /** The request's position among the client's operations on its first key, or null if it is not ordered (R29). */

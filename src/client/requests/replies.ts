@@ -80,6 +80,7 @@ export class Replies {
 
   #onReadReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     if (operation.isLogged) acknowledgeLater(this.#parts, operation, frame.bodyEnd - frame.bodyStart);
+    if (operation.wave?.isEarly(operation)) return this.#onEarly(link, operation);
     try {
       if (operation.shape === decoders.Shape.outline) return this.#onOutline(link, operation, frame);
       if (decoders.isFragmented(frame)) return this.#parts.fragments.begin(link, operation, decoders.bodyOf(frame));

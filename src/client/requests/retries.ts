@@ -47,7 +47,7 @@ export class Retries {
     endings.reject(operation, error);
   }
 
-  /** Repeats a request that has overtaken an earlier one on its key (R29). The attempt had no effect. */
+  /** Repeats a request that has overtaken an earlier one on its key or in its wave (R29, R32). The attempt had no effect. */
   cameEarly(operation: Operation): void {
     const { order, waiting } = this.#parts;
     operation.attempts -= 1;

@@ -4,10 +4,12 @@
  * event-loop turn are flushed in one socket write per node.
  */
 
-import { readI32, readU32 } from '../../base/bytes.ts';
+import { assert } from '../../base/assert.ts';
+import { readI32, readU32, writeU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { WAVE_VERSION } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { roundTripFlags, TurnFlag } from '../../protocol/turn-codec.ts';
 import { PENDING_EPOCH, WriteFlag } from '../../protocol/write.ts';
@@ -26,6 +28,7 @@ import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
 import { type Attachment, type FirstWrite, NO_SEQUENCE, type Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
+import { Wave, type WaveCalls } from './wave.ts';
 
 /**
  * The maximum number of session renewals that a write waits for before it is sent anyway. Without a limit, a process
@@ -48,6 +51,8 @@ export class Sender {
   readonly #encoder: RequestEncoder;
   readonly #attacher: Attacher;
   #hasWarnedOfFence = false;
+  /** While a wave is being opened, the new requests of its current call. */
+  #submitted: Operation[] | null = null;
   /**
    * For each partition, the writes that are held back because too many writes are unacknowledged. They are in FIFO
    * order, and `at` is the index of the next write to send.
@@ -95,8 +100,10 @@ export class Sender {
   /** Sends or parks a request. A request that `isNew` first takes its position in the order of calls. */
   attempt(operation: Operation, isNew = false): void {
     if (operation.done) return;
+    if (isNew && this.#submitted !== null) return void this.#submitted.push(operation);
     this.#startAttempt(operation, isNew);
     if (operation.retry !== null) operation.cancelRetry();
+    if (operation.wave !== null && this.#attemptInWave(operation, operation.wave)) return;
     if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
     const isRoutable = this.#router.known;
     const isKeyed = isRoutable && (operation.body === null || operation.key !== '');
@@ -113,6 +120,74 @@ export class Sender {
     if (link === null || !isInOrder) return this.#waiting.add(operation);
     if (operation.opcode === op.GETK && link.up && operation.body === null) this.#sendGet(operation, link);
     else this.#send(operation, link);
+  }
+
+  startWave<T>(options: WaveCalls<T>): number {
+    const wave = new Wave(this.#parts, options);
+    const results: Promise<T>[] = [];
+    const steps: Operation[] = [];
+    this.#submitted = steps;
+    try {
+      for (const call of options.calls) {
+        const { length } = steps;
+        const result = call();
+        if (result === undefined) break;
+        assert(steps.length <= length + 1, 'a call in a wave may submit only one request');
+        wave.add(steps[length] ?? null);
+        results.push(result);
+      }
+    } finally {
+      this.#submitted = null;
+    }
+    // Otherwise, each partition's first step would end a frame, and then wait for a round trip.
+    for (const step of steps) if (step.isLogged || step.row.mutates) this.#attachAhead(step);
+    void wave.run(results, options);
+    return results.length;
+  }
+
+  #attachAhead(step: Operation): void {
+    const link = this.#router.known && this.#assignPartition(step) ? this.#primaryOf(step) : null;
+    if (!link?.up || this.#session.at(step.partition).attached) return;
+    this.#startAttempt(step);
+    this.#attachFirst(step, link);
+  }
+
+  /** Parks, fails or sends a step with those after it. Returns false if it must be sent as an ordinary request. */
+  #attemptInWave(step: Operation, wave: Wave): boolean {
+    const steps = wave.take(step);
+    if (steps.length === 0) return true;
+    const link = steps.length > 1 ? this.#linkIfReady(step) : null;
+    if (link === null || this.#linkIfReady(steps[1] as Operation) !== link) {
+      // Nothing can follow a read that is sent alone.
+      if (step.sequence === NO_SEQUENCE) step.isLogged = false;
+      return step.done;
+    }
+    const { frames } = link;
+    const at = frames.length;
+    frames.write(op.WAVE, 0);
+    for (const one of steps) {
+      if (this.#linkIfReady(one) !== link) break;
+      this.#waiting.delete(one);
+      one.cancelRetry();
+      wave.onTakenAlong(one);
+      if (one.opcode === op.GETK) this.#sendGet(one, link);
+      else this.#sendWrite(one, link);
+    }
+    writeU32(frames.buffer, at, frames.length - at - LENGTH_BYTES);
+    return true;
+  }
+
+  /** Returns the link of a step that can be encoded immediately, and otherwise null. It also encodes the step's key. */
+  #linkIfReady(step: Operation): NodeLink | null {
+    const link = this.#router.known && this.#assignPartition(step) ? this.#primaryOf(step) : null;
+    if (!link?.up || link.version < WAVE_VERSION) return null;
+    if (step.opcode === op.GETK && !step.isLogged) return link;
+    const attachment = this.#session.at(step.partition);
+    const hasSequence =
+      step.sequence === NO_SEQUENCE
+        ? attachment.attached && !attachment.isFull
+        : attachment.is(step.attachEpoch, step.attachOperation);
+    return hasSequence && this.#encoder.nowMs < attachment.trustedUntilMs ? link : null;
   }
 
   #send(operation: Operation, link: NodeLink): void {
@@ -221,7 +296,7 @@ export class Sender {
     const attachment = this.#session.at(read.partition);
     const isCurrent =
       read.sequence === NO_SEQUENCE ? attachment.attached : attachment.is(read.attachEpoch, read.attachOperation);
-    if (!isCurrent && read.attempts > 0 && precedesSentWrite(read)) {
+    if (!isCurrent && read.attempts > 0 && (read.wave !== null || precedesSentWrite(read))) {
       const text =
         'the session was lost before the reply arrived, and a repeated read could see later writes; read again';
       return this.#endings.reject(read, new KeyvalError('KV_UNREACHABLE', text, { cause: read.lastError }));
@@ -443,11 +518,11 @@ function assignSequence(operation: Operation, attachment: Attachment): boolean {
 /**
  * Returns true for a conditional write or a non-waiting lock request that the primary may reject without a log entry.
  * After an attempt that got no reply, only a logged rejection is final, because that attempt may still arrive (R24). A
- * write that is pipelined with others needs a log entry too, so that its successor can be appended (R29).
+ * write that is pipelined with others needs a log entry too, so that its successor can be appended (R29, R32).
  */
-function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation): boolean {
+function allowsFastRejection({ opcode, flags, span, unknown, keyUse, wave }: Operation): boolean {
   const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;
-  if (!isConditional || unknown) return false;
+  if (!isConditional || unknown || wave !== null) return false;
   return keyUse === null || (keyUse.previous === null && keyUse.next === null);
 }
 

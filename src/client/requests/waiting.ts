@@ -36,6 +36,10 @@ export class Waiting {
     return this.#idle.size > 0 && this.#idle.delete(operation);
   }
 
+  has(operation: Operation): boolean {
+    return this.#idle.has(operation);
+  }
+
   get size(): number {
     return this.#idle.size;
   }

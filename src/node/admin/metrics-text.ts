@@ -207,6 +207,11 @@ function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogi
     'Redis commands and blocks rejected with TOOLARGE or CROSSSLOT.',
     redis.rejections,
   );
+  out.counter(
+    'keyval_redis_delayed_commands_total',
+    'Redis commands that waited long for earlier commands with other hash tags.',
+    redis.delayedCommands,
+  );
   out.counter('keyval_redis_errors_total', 'Error replies to Redis clients, by their first word.', [
     'code',
     Object.fromEntries(redis.errors),

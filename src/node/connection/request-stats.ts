@@ -33,6 +33,9 @@ const QUOTA_TEXT_BYTES: Uint8Array = new TextEncoder().encode(QUOTA_TEXT_START);
 /** The first words of the Redis error replies that are counted separately. */
 const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'TOOLARGE', 'FENCED', 'NOPERM', 'OOM', 'other'];
 
+/** The number of delayed Redis commands in a minute from which the status suggests another order. */
+const DELAYED_PER_MINUTE_MIN = 500;
+
 /** The counters of the Redis gateway. */
 export class RedisStats {
   connections = 0;
@@ -44,11 +47,27 @@ export class RedisStats {
   rejections = 0;
   /** The time of the latest warning about a collection above half of its size limit (Y9). */
   largeCollectionAtMs: number = Number.NEGATIVE_INFINITY;
+  /** The number of commands that have waited long for earlier ones with other hash tags (X27). */
+  delayedCommands = 0;
+  /** The start of the current minute of counting, the count before it, and the last time that a minute had many. */
+  readonly #delays = { sinceMs: Number.NEGATIVE_INFINITY, before: 0, manyAtMs: Number.NEGATIVE_INFINITY };
   readonly errors: Map<string, number> = new Map(REDIS_ERRORS.map((code) => [code, 0]));
 
   /** Returns true for an hour after a warning about a large collection. */
   hasLargeCollection(nowMs: number): boolean {
     return nowMs < this.largeCollectionAtMs + 3_600_000;
+  }
+
+  countDelayed(nowMs: number): void {
+    if (nowMs > this.#delays.sinceMs + 60_000)
+      Object.assign(this.#delays, { sinceMs: nowMs, before: this.delayedCommands });
+    this.delayedCommands += 1;
+    if (this.delayedCommands - this.#delays.before >= DELAYED_PER_MINUTE_MIN) this.#delays.manyAtMs = nowMs;
+  }
+
+  /** Returns true for an hour after a minute with many delayed commands. */
+  isSlowedByOrder(nowMs: number): boolean {
+    return nowMs < this.#delays.manyAtMs + 3_600_000;
   }
 
   countError(reply: string): void {
@@ -85,6 +104,7 @@ export class RequestStats {
 
   began(from: Connection, row: OperationRow | null, messageId: number): void {
     if (from.frames.onFlush === null) this.#watch(from);
+    if (row?.opcode === op.WAVE) return; // Its steps are counted instead.
     if (from.userCounts !== null && row?.opcode !== op.BTCH) {
       from.userCounts.requests += 1;
       this.sampler.current?.countFrame(from, row);

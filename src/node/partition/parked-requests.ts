@@ -1,7 +1,7 @@
 /**
  * Holds ("parks") requests that a partition cannot serve yet, and retries them later. A request may wait for the expiry
- * of its key to commit (R23), for the cluster map to allow a longer lock lease (L15), or for a new primary to start
- * serving.
+ * of its key (R23) or a wave (R33) to commit, for the cluster map to allow a longer lock lease (L15), or for a new
+ * primary to start serving.
  */
 
 import { readU32, writeU32 } from '../../base/bytes.ts';
@@ -122,7 +122,13 @@ export class ParkedRequests {
       [Until.leaseBound]:
         'the deadline passed before the commander had recorded the lease of this lock; see keyval status',
     };
-    replyFail(to, messageId, 'KV_DEADLINE', texts[until] ?? 'the deadline passed while the key was expiring');
+    replyFail(
+      to,
+      messageId,
+      'KV_DEADLINE',
+      texts[until] ??
+        "the deadline passed before the key's expiry or an earlier write was replicated; see keyval status",
+    );
   }
 
   #isStillWaiting({ partition, until, at }: ParkedRequest): boolean {

@@ -72,6 +72,7 @@ import { PartitionSessions } from './partition-sessions.ts';
 import type { PrimaryHost } from './primary-host.ts';
 import { Retries } from './retries.ts';
 import { SessionEnds } from './session-ends.ts';
+import { WaveSpans } from './wave-spans.ts';
 
 export interface PrimaryEpoch {
   readonly epoch: number;
@@ -91,6 +92,7 @@ export class PartitionPrimary {
   readonly sessions: PartitionSessions;
   readonly sessionEnds: SessionEnds;
   readonly expiry: KeyExpiry;
+  readonly waves: WaveSpans;
   /** True if the partition is scheduled for replication at the end of this event-loop turn. */
   dirty = false;
   /** The commit point that was last sent to the followers. */
@@ -144,6 +146,7 @@ export class PartitionPrimary {
     }
     this.primary = new Primary(core, primaryEpoch.epoch, this.#epochStartLogMs, primaryEpoch.operationsMax);
     this.lease = new EpochLease(context);
+    this.waves = new WaveSpans(host.waveProgress);
     this.reads = new PartitionReads(this, context, host);
     this.sessionEnds = new SessionEnds(this);
     this.sessions = new PartitionSessions(this);
@@ -337,8 +340,7 @@ export class PartitionPrimary {
     if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
-    if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, attachment, to, messageId, bytes, start, end))
-      return false;
+    if (isApplied && rejectWithoutEntry(this, kind, attachment, to, messageId, bytes, start, end)) return false;
     if (policies.isOn) to.units += policies.onAdmitted(this, kind, bytes, start, end);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
@@ -525,6 +527,7 @@ export class PartitionPrimary {
    * Applies all committed entries and replies to their clients. It then schedules further expiries and trims the log.
    */
   applyCommitted(): void {
+    if (!this.waves.isEmpty) this.waves.onCommitted(this.primary.commit);
     if (this.#applying) return;
     this.#applying = true;
     this.#applyAll();
@@ -645,6 +648,7 @@ export class PartitionPrimary {
    */
   end(): void {
     this.ended = true;
+    this.waves.onCommitted(this.log.next);
     this.ledger?.settleBefore(this.log.next);
     this.replica.setRetainsApplied(false);
     const { log, replica } = this;

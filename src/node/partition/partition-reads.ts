@@ -29,6 +29,8 @@ export class PartitionReads {
    * that had expired by then. Otherwise it would never run in a partition where keys expire continuously.
    */
   readonly #arrivedAtMs: WeakMap<Uint8Array, number> = new WeakMap();
+  /** The bodies of the reads that have waited for a wave. They need not wait for later ones, which could starve them. */
+  readonly #hasTrailed: WeakSet<Uint8Array> = new WeakSet();
 
   constructor(partition: PartitionPrimary, context: NodeContext, host: PrimaryHost) {
     this.#partition = partition;
@@ -37,8 +39,8 @@ export class PartitionReads {
   }
 
   /**
-   * Returns whether a read may be served now. If not, the read is rejected or is deferred until the other replicas have
-   * confirmed the primary.
+   * Returns whether a read may be served now. If not, the read is rejected, or is deferred until a wave is committed
+   * (R33) or the other replicas have confirmed the primary.
    */
   #mayServe(
     to: ReplyTarget,
@@ -51,10 +53,18 @@ export class PartitionReads {
   ): boolean {
     if (!this.#partition.serving) return this.#partition.rejectAsUnavailable(to, messageId);
     if (confirmed) return true;
+    if (this.#partition.waves.isTrailing && !this.#hasTrailed.has(bytes))
+      return this.#awaitWaves(to, messageId, opcode, this.#copy(bytes, start, end));
     const strict = this.isStrict(bytes[start + codec.READ_FLAGS] as number);
     if (!strict && this.#host.leasedReplies.may(this.#partition.lease, to)) return true;
     if (!strict) this.#host.strictReads.leaseWaits += 1;
     this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, this.#copy(bytes, start, end));
+    return false;
+  }
+
+  #awaitWaves(to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): false {
+    this.#hasTrailed.add(body);
+    this.#host.parked.park(this.#partition.id, this.#partition.waves.lastAwaited, to, messageId, opcode, body);
     return false;
   }
 
@@ -120,8 +130,8 @@ export class PartitionReads {
    * NOT_NOW if `get` would defer or reject the read.
    */
   slotNow(key: Uint8Array): number {
-    const { serving, state, replica } = this.#partition;
-    if (!serving || this.#context.settings.reads === 'strict') return NOT_NOW;
+    const { serving, state, replica, waves } = this.#partition;
+    if (!serving || waves.isTrailing || this.#context.settings.reads === 'strict') return NOT_NOW;
     if (!this.#host.leasedReplies.mayNow(this.#partition.lease)) return NOT_NOW;
     const slot = state.keys.access(key, 0, key.length);
     const dueMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
@@ -142,8 +152,8 @@ export class PartitionReads {
    * case if `scan` would neither defer nor hold back a request with these flags.
    */
   canListNow(to: ReplyTarget, flags: number, range: KeyRange): boolean {
-    const { serving, state, replica, lease } = this.#partition;
-    if (!serving || this.isStrict(flags) || replica.gate?.isRangeUnsettled(range)) return false;
+    const { serving, state, replica, lease, waves } = this.#partition;
+    if (!serving || waves.isTrailing || this.isStrict(flags) || replica.gate?.isRangeUnsettled(range)) return false;
     return this.#host.leasedReplies.may(lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
   }
 

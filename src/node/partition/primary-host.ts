@@ -10,6 +10,7 @@ import type { Clearance } from './clearance.ts';
 import type { LeasedReplies } from './leased-replies.ts';
 import type { ParkedRequests } from './parked-requests.ts';
 import type { StrictReads } from './strict-reads.ts';
+import type { WaveProgress } from './wave-spans.ts';
 
 /**
  * The conditions that a deferred request can wait for. They are negative so that they can be used in place of a log
@@ -36,6 +37,7 @@ export interface PrimaryHost {
   readonly leasedReplies: Pick<LeasedReplies, 'may' | 'mayNow'>;
   readonly parked: Pick<ParkedRequests, 'park'>;
   readonly strictReads: Pick<StrictReads, 'add' | 'leaseWaits'>;
+  readonly waveProgress: WaveProgress;
   readonly losses: Pick<LockLosses, 'add'>;
   readonly connections: { of(id: number): ReplyTarget | null };
 }

@@ -38,6 +38,7 @@ export class Replicator {
   readonly #toAcknowledge: FixedQueue<PartitionBackup> = new FixedQueue();
   #hasDeferralTimer = false;
   #deferredAtMs = 0;
+  #batchBytesMax: number = BATCH_BYTES_MAX;
   /** While a partition is sent, the writer that ends with its records, their first log position and their offset. */
   #encodedIn: FrameWriter | null = null;
   #encodedFrom = 0;
@@ -97,6 +98,23 @@ export class Replicator {
   endOfTurn(): void {
     if (this.#changed.size > 0) this.#sendEntries();
     if (this.#toAcknowledge.size > 0) this.#sendAcknowledgements();
+  }
+
+  /** Sends the new entries of all partitions immediately. With `inOneFrame`, no batch is divided (R32). */
+  sendNow(inOneFrame = false): void {
+    if (inOneFrame) this.#batchBytesMax = Number.POSITIVE_INFINITY;
+    if (this.#changed.size > 0) this.#sendEntries();
+    this.#batchBytesMax = BATCH_BYTES_MAX;
+  }
+
+  /** Returns true if each follower that must hold the partition's entries has been sent all, and can be sent a wave. */
+  isFlowing({ primary, log }: PartitionPrimary): boolean {
+    return primary.followers.every(({ mustHold, state, sent, member }) => {
+      const queuedBytes = this.#context.members.peerOf(member)?.control?.frames.queuedBytes ?? IN_FLIGHT_BYTES_MAX;
+      return (
+        !mustHold || (state === FollowerState.following && sent === log.next && 2 * queuedBytes < IN_FLIGHT_BYTES_MAX)
+      );
+    });
   }
 
   #sendEntries(): void {
@@ -160,7 +178,7 @@ export class Replicator {
     if (source === null || follower.sent !== this.#encodedFrom || frames.queuedBytes > IN_FLIGHT_BYTES_MAX)
       return false;
     const bytes = source.length - this.#encodedStart;
-    if (!peer.appending || frames.frameBytes + bytes > BATCH_BYTES_MAX) return false;
+    if (!peer.appending || frames.frameBytes + bytes > this.#batchBytesMax) return false;
     frames.reserve(bytes);
     if (bytes > SHARED_WORDS_BYTES_MAX)
       copyBytes(source.buffer, this.#encodedStart, source.length, frames.buffer, frames.length);
@@ -190,7 +208,7 @@ export class Replicator {
     if (end - start <= COPY_WORDS_BYTES_MAX) copyWords(dataView, start, end, view, at + codec.RECORD_KIND);
     else copyBytes(data, start, end, buffer, at + codec.RECORD_KIND);
     frames.length = at + bytes;
-    if (frames.frameBytes > BATCH_BYTES_MAX) this.#closeBatch(peer);
+    if (frames.frameBytes > this.#batchBytesMax) this.#closeBatch(peer);
   }
 
   #openBatch(peer: Peer, frames: FrameWriter): void {

@@ -50,6 +50,7 @@ import type { Turns } from '../turns/turns.ts';
 import { acceptsTicket, bindFirstWrite } from './first-writes.ts';
 import { handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
+import { Waves } from './waves.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
 
 /**
@@ -69,6 +70,7 @@ export class RequestHandler implements FrameHandler {
   readonly #exports: ExportRequests;
   readonly #bulk: BulkRequests;
   readonly #operatorLocks: OperatorLockRequests;
+  readonly #waves: Waves;
 
   constructor(host: Node) {
     const { context } = host;
@@ -80,6 +82,9 @@ export class RequestHandler implements FrameHandler {
     this.#exports = new ExportRequests(context, poolWork(context.ports.workers, context.ports.timers));
     this.#bulk = new BulkRequests(context, host.dataPlane.evictor);
     this.#operatorLocks = new OperatorLockRequests(context);
+    this.#waves = new Waves(host, ({ row, from, messageId, bytes, start, end }) =>
+      this.#dispatch(row, from, messageId, bytes, start, end),
+    );
   }
 
   /** Sets the cluster's number of partitions. */
@@ -150,6 +155,8 @@ export class RequestHandler implements FrameHandler {
         return this.#upload(from, messageId, bytes, start, end);
       case op.BTCH:
         return enterBatch(from, messageId, bytes, start, end);
+      case op.WAVE:
+        return this.#waves.handle(from, messageId, bytes, start, end);
       case op.PING:
         return from.frames.write(op.PONG, messageId, bytes, start, end);
       case op.STAT:

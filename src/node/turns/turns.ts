@@ -27,7 +27,7 @@ import {
 } from '../partition/parked-requests.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { accountOf, TurnBudget, turnMsOf } from './turn-budget.ts';
-import { laneOf, WriteGuards } from './write-guards.ts';
+import { laneOf, type Write, WriteGuards } from './write-guards.ts';
 
 /** A read waits for its turn for at most as long as this many turns can last, or half of its timeout. */
 const WAITED_TURNS_MAX = 4;
@@ -192,6 +192,11 @@ export class Turns {
       return true;
     if (turn !== undefined) this.#end(turn);
     return false;
+  }
+
+  /** Returns true if `delayWrite` may delay a write that ends no turn. */
+  mayDelay(write: Write): boolean {
+    return this.isActive && this.#guards.isActive && this.#guards.applyTo(write);
   }
 
   /** Handles the delayed writes of a client now, because its write of a large value must not overtake them. */

@@ -92,6 +92,11 @@ export class WriteGuards {
     return true;
   }
 
+  /** Returns true if a write has a guarded key, or follows a delayed write of its client. */
+  applyTo(write: Write): boolean {
+    return this.#lanes.has(laneOf(write.partition, write.from.owner)) || this.#isGuarded(write);
+  }
+
   #isGuarded({ row, bytes, start, end }: Write): boolean {
     if (!writesKey(row, bytes, start)) return false;
     const hashes = writtenHashesOf(row.entryKind as number, bytes, start, end);

@@ -31,6 +31,7 @@ function counter(name: string, arity: number, amountOf: (args: Args) => bigint):
     arity,
     rights: READ_WRITE,
     effect: 'write',
+    waveRole: 'increment',
     run(overlay, args) {
       const [key, amount] = [args[1] as string, amountOf(args)];
       if ((overlay.sizeOf(key) ?? 0) > INTEGER_BYTES_MAX) throw notIntegerError();

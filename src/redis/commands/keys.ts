@@ -20,6 +20,7 @@ function inspection(
     rights: READ,
     effect: 'read',
     ignoresValues: true,
+    waveRole: 'plain',
     run(overlay, [, key = '']) {
       if (!overlay.has(key)) return replyOf(null, overlay.unixMs);
       return replyOf(needsTtl ? overlay.ttlOf(key) : NO_TTL, overlay.unixMs);
@@ -61,6 +62,7 @@ const deletion: DataCommand = {
   rights: WRITE,
   effect: 'delete',
   isPlainDelete: true,
+  waveRole: 'plain',
   run: (overlay, [, key = '']) => Number(overlay.delete(key)),
   send: (keys, [, key = '']) => keys.delete(key),
 };
@@ -89,6 +91,7 @@ function expiry(name: string, form: TimeForm): DataCommand {
     arity: -3,
     rights: WRITE,
     effect: (args, { unixMs }) => (Number(args[2]) * form.unitMs > (form.isAbsolute ? unixMs : 0) ? 'write' : 'delete'),
+    waveRole: 'plain',
     run(overlay, args) {
       const [key, conditions] = [args[1] as string, conditionsOf(args)];
       const ttlMs = ttlOf(name, args[2] as string, form, overlay.unixMs, false);
@@ -180,6 +183,7 @@ export const keyCommands: readonly Command[] = [
   {
     ...existence,
     name: 'type',
+    waveRole: undefined,
     run: (overlay, [, key = '']) => new Status(overlay.typeOf(key) ?? 'none'),
     send: (keys, [, key = '']) => keys.readHeader(key).then((header) => new Status(header.typeOf(key) ?? 'none')),
   },

@@ -56,6 +56,7 @@ export const get: DataCommand = {
   arity: 2,
   rights: READ,
   effect: 'read',
+  waveRole: 'plain',
   run: (overlay, args) => overlay.get(args[1] as string),
   send: (keys, args, call) => keys.get(args[1] as string, call),
 };
@@ -77,6 +78,7 @@ const set: DataCommand = {
   name: 'set',
   arity: -3,
   effect: effectOfOptions,
+  waveRole: 'replace',
   rights: (args) =>
     args.length > 3 && args.some((argument, at) => at > 2 && optionOf(argument) === 'get') ? READ_WRITE : WRITE,
   run(overlay, args) {
@@ -108,6 +110,7 @@ function setWithTtl(name: string, form: TimeForm): DataCommand {
     arity: 4,
     rights: WRITE,
     effect: 'write',
+    waveRole: 'replace',
     run(overlay, [, key = '', time = '', value = '']) {
       overlay.set(key, value, ttlOf(name, time, form, overlay.unixMs, true));
       return OK;
@@ -168,6 +171,7 @@ export const stringCommands: readonly Command[] = [
     arity: 3,
     rights: WRITE,
     effect: 'write',
+    waveRole: 'plain',
     run: (overlay, args) => createAll(overlay, pairsOf('setnx', args)),
     send: (keys, [, key = '', value = '']) => keys.create(key, value, NO_TTL).then(Number),
   },

@@ -1,14 +1,12 @@
 /** Decides which queued units of one slot share a batch, and which batches may be in flight together (X4). */
-import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { Unit } from './unit.ts';
 
-const BATCH_UNITS_MAX = 256;
-/**
- * The maximum number of keys in a batch. It is half of the size of a small transaction, so that a batch's writes and
- * messages together rarely exceed that size.
- */
-const BATCH_KEYS_MAX: number = ATOMIC_OPERATIONS_MAX / 2;
+/** The most units and keys that share a commit, and thus a sync of the store. */
+const BATCH_UNITS_MAX = 1024;
+const BATCH_KEYS_MAX = 1024;
+/** The number of keys in a small batch, whose values always fit into one read. A batch that only reads is small. */
+const SMALL_KEYS_MAX = 64;
 
 export interface Batch {
   readonly units: Unit[];
@@ -33,6 +31,8 @@ export class Batches {
   readonly #owners: Map<string, Batch> = new Map();
   /** The keys of the blocked units. Later units leave them free, so that a unit with many keys cannot starve. */
   readonly #reserved: Set<string> = new Set();
+  /** The limit for the keys of a batch that writes. It falls when a batch is too large, and then recovers slowly. */
+  #keysMax: number = BATCH_KEYS_MAX;
 
   get isEmpty(): boolean {
     return this.#queues.size === 0;
@@ -72,7 +72,8 @@ export class Batches {
 
   #fits({ keys, effect, isRelayed }: Unit, batch: Batch): boolean {
     const { length } = batch.units;
-    if (length >= BATCH_UNITS_MAX || (length > 0 && batch.keys.size + keys.length > BATCH_KEYS_MAX)) return false;
+    const keysMax = batch.isReadOnly ? SMALL_KEYS_MAX : this.#keysMax;
+    if (length >= BATCH_UNITS_MAX || (length > 0 && batch.keys.size + keys.length > keysMax)) return false;
     if (length > 0 && batch.units[0]?.isRelayed !== isRelayed) return false;
     if (batch.isReadOnly) return effect === 'read';
     return keys.every((key) => batch.keys.has(key) || !(this.#owners.has(key) || this.#reserved.has(key)));
@@ -96,11 +97,21 @@ export class Batches {
   }
 
   /** Moves the units of a batch that have not run, which start at the index `from`, back to their queues. */
-  requeue({ units }: Batch, from: number): void {
+  requeue({ units, keys }: Batch, from: number): void {
+    // The next batch would read the keys of the remaining units again.
+    const fitting = from < units.length ? (2 * keys.size * from) / units.length : this.#keysMax + SMALL_KEYS_MAX;
+    this.#keysMax = Math.min(Math.max(fitting, SMALL_KEYS_MAX), BATCH_KEYS_MAX);
     for (const unit of units.splice(from).reverse()) {
       unit.state = 'queued';
       this.#queues.get(unit.scheduler)?.units.unshift(unit);
     }
+  }
+
+  /** Queues the units of a rejected batch again, for small batches. Returns false if it already was one. */
+  trySplit(batch: Batch): boolean {
+    if (batch.units.length === 1 || batch.keys.size <= SMALL_KEYS_MAX) return false;
+    this.requeue(batch, 0);
+    return true;
   }
 
   /** Frees the connections and keys of a batch that has ended. The caller must then call `take`. */

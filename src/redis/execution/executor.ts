@@ -1,4 +1,4 @@
-/** Executes the units of all connections: as native requests, in the batches of their slots (X4), or alone. */
+/** Executes the units of all connections: as native requests, in waves (X27), in the batches of their slots (X4), or alone. */
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Call } from '../commands/command.ts';
@@ -9,17 +9,20 @@ import type { NativeKeys } from './native-keys.ts';
 import type { Runner, Scheduler } from './scheduler.ts';
 import type { Transactions } from './transactions.ts';
 import { type Outcome, Unit } from './unit.ts';
+import type { Waves } from './waves.ts';
 
 const toOutcome = (reply: Reply): Outcome => [reply];
 
 export class Executor implements Runner {
   readonly #keys: NativeKeys;
   readonly #transactions: Transactions;
+  readonly #waves: Waves;
   readonly #toReply: (error: unknown) => ReplyError;
   /** The batches of each slot that has queued or batched units. */
   readonly #slots: Map<string, Batches> = new Map();
 
-  constructor(keys: NativeKeys, transactions: Transactions, toReply: (error: unknown) => ReplyError) {
+  constructor(keys: NativeKeys, transactions: Transactions, waves: Waves, toReply: (error: unknown) => ReplyError) {
+    this.#waves = waves;
     this.#keys = keys;
     this.#transactions = transactions;
     this.#toReply = toReply;
@@ -39,6 +42,10 @@ export class Executor implements Runner {
     } catch (error) {
       return Promise.reject(error);
     }
+  }
+
+  startWave(first: Unit): boolean {
+    return this.#waves.start(first, (unit) => this.send(unit));
   }
 
   runAlone(unit: Unit): Promise<Outcome> {
@@ -118,8 +125,9 @@ export class Executor implements Runner {
       const reply = this.#toReply(error);
       outcomes = reply instanceof OutageError ? units.map(() => reply) : null;
     }
-    if (outcomes === null) returnAll(batch);
-    else if (outcomes.length === 0) {
+    if (outcomes === null) {
+      if (!batches.trySplit(batch)) returnAll(batch);
+    } else if (outcomes.length === 0) {
       // The first unit waits for its client outside the batches, where it delays no other connection.
       batches.requeue(batch, 1);
       returnAll({ ...batch, queues: batch.queues.slice(0, 1) });

@@ -69,6 +69,15 @@ export class NativeKeys {
     return this.#client;
   }
 
+  /** The client, or null if it cannot be opened now. A command then fails when it uses `client`. */
+  get openClient(): Client<string> | null {
+    try {
+      return this.client;
+    } catch {
+      return null;
+    }
+  }
+
   get unixMs(): number {
     return this.#node.context.ports.clock.unixMs();
   }

@@ -1,26 +1,34 @@
 /**
- * Decides when each unit of a connection starts (X7 to X9). The units of one slot form a *lane* and take effect in
- * order. Lanes run concurrently, except that a possible release waits for the earlier writes of other kinds.
+ * Decides when each unit of a connection starts (X7 to X9). The units of a *lane* take effect in order. By default, a
+ * connection has one lane. With `--redis-order slot`, each slot has its own, and the lanes run concurrently, except that
+ * a possible release waits for the earlier writes of other kinds.
  */
+import { SKIPPED_TEXT } from '../../client/requests/wave.ts';
 import type { Effect } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
 import { isRelease, type Outcome, type Unit } from './unit.ts';
+import { fitsWave } from './waves.ts';
 
 export interface Runner {
   /** Sends a unit as a native request, or returns undefined if it has none. */
   send(unit: Unit): Promise<Outcome> | undefined;
   runAlone(unit: Unit): Promise<Outcome>;
+  /** Starts a wave with the first unit of a lane and those after it, and ends them. Returns false if none forms. */
+  startWave(first: Unit): boolean;
   /** Adds a unit to the batches of its slot. They end it, or pass it to `Scheduler.takeBack`. */
   enqueue(unit: Unit): void;
 }
 
-const SKIPPED_TEXT =
-  'the command did not run, because an earlier command on this connection that it had to follow failed';
+/** A unit counts as delayed by the order if it has waited for this many rounds in other slots. */
+const DELAYING_ROUNDS = 16;
 
 export class Scheduler {
   readonly #runner: Runner;
-  /** True if all units share one lane (`--redis-order strict`). */
-  readonly #isStrict: boolean;
+  readonly #onDelayed: () => void;
+  /** True if all units share one lane. */
+  #isStrict = true;
+  /** The number of times that a request has had to wait for the end of one in another slot. */
+  #rounds = 0;
   readonly #unfinished: Set<Unit> = new Set();
   readonly #lastOfLane: Map<string, Unit> = new Map();
   /** The number of unfinished units with each effect other than `read`. */
@@ -35,9 +43,19 @@ export class Scheduler {
   /** The number of values that the unfinished units can return. */
   valueCount = 0;
 
-  constructor(runner: Runner, isStrict: boolean) {
+  constructor(runner: Runner, onDelayed: () => void) {
     this.#runner = runner;
-    this.#isStrict = isStrict;
+    this.#onDelayed = onDelayed;
+  }
+
+  /** Sets the order of the units that are added from now on. Returns false if the others must end first. */
+  trySetOrder(isStrict: boolean): boolean {
+    if (this.#unfinished.size === 0) this.#isStrict = isStrict;
+    return this.#isStrict === isStrict;
+  }
+
+  countRound(): void {
+    this.#rounds += 1;
   }
 
   get size(): number {
@@ -65,11 +83,13 @@ export class Scheduler {
   /**
    * Adds a unit, and starts it when it may run. With `expectsMore`, the first unit of a lane starts only after the
    * commands that arrived with it have been added. They then share its batch, instead of waiting a round trip for it.
+   * The same applies to a unit that may start a wave.
    */
   add(unit: Unit, expectsMore = false): void {
     const lane = this.#laneOf(unit);
     unit.scheduler = this;
     unit.sequence = this.#sequence++;
+    unit.round = this.#rounds;
     unit.previous = this.#lastOfLane.get(lane) ?? null;
     if (unit.previous !== null) unit.previous.next = unit;
     this.#lastOfLane.set(lane, unit);
@@ -81,7 +101,8 @@ export class Scheduler {
     this.#unfinished.add(unit);
     this.#count(unit, 1);
     if (this.#followsFailure(unit)) this.end(unit, new OutageError(false, SKIPPED_TEXT));
-    else if (expectsMore && unit.previous === null) void Promise.resolve().then(() => this.#start(unit));
+    else if (unit.previous === null && (expectsMore || (this.#isStrict && fitsWave(unit))))
+      void Promise.resolve().then(() => this.#start(unit));
     else this.#start(unit);
   }
 
@@ -104,6 +125,7 @@ export class Scheduler {
   #start(first: Unit | null): void {
     for (let unit = first; unit?.state === 'waiting' && unit.blockers === 0; unit = unit.next) {
       const { previous, next } = unit;
+      if (previous === null && next !== null && this.#isStrict && this.#runner.startWave(unit)) return;
       const mustWait = previous !== null && !this.#mayOverlap(unit);
       if (mustWait && (unit.isAlone || !isInBatches(previous) || previous.slot !== unit.slot)) return;
       let running: Promise<Outcome> | undefined;
@@ -120,8 +142,8 @@ export class Scheduler {
    * only running KV.LIMITs. These run concurrently, so that the callers of a connection do not queue up.
    */
   #mayOverlap({ previous, releasedLock, isLimiterCall }: Unit): boolean {
-    if (isLimiterCall) return !this.#isStrict && previous?.isLimiterCall === true && previous.state === 'running';
-    if (this.#isStrict || releasedLock === null) return false;
+    if (isLimiterCall) return previous?.isLimiterCall === true && previous.state === 'running';
+    if (releasedLock === null) return false;
     for (let other = previous; other !== null; other = other.previous)
       if (other.state !== 'running' || other.releasedLock === null || other.releasedLock === releasedLock) return false;
     return true;
@@ -172,6 +194,8 @@ export class Scheduler {
     else if (previous === null) this.#lastOfLane.delete(this.#laneOf(unit));
     else this.#lastOfLane.set(this.#laneOf(unit), previous);
     startable.push(next);
+    if (this.#rounds - unit.round >= DELAYING_ROUNDS) this.#onDelayed();
+    if (previous === null && next?.state === 'waiting' && next.slot !== unit.slot) this.countRound();
     if (this.#blocked.size === 0) return;
     this.#blocked.delete(unit);
     for (const release of this.#blocked) {

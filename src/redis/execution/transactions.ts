@@ -168,7 +168,8 @@ export class Transactions {
       if (opcode === ATOM) latest?.updateTtlsIn(payload);
       return send(opcode, first, payload, turn);
     };
-    if (units.some(({ isAtomic }) => isAtomic)) this.#paceBulkCommits(parts);
+    // The size of a batch of plain commands is bounded, so its commit needs no pause.
+    if (units.some((unit) => unit.isAtomic && (units.length === 1 || maybeSlow(unit)))) this.#paceBulkCommits(parts);
     parts.onRead = (bytes) => snapshot.onRead(bytes);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
       this.#attempt(units, keys, attempt, snapshot, startRun, parts.deadlineMs);

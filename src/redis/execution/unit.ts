@@ -66,6 +66,8 @@ export class Unit {
   /** A `queued` unit waits for a batch, a `batched` unit is part of one, and a `running` unit runs alone. */
   state: 'waiting' | 'queued' | 'batched' | 'running' | 'ended' = 'waiting';
   sequence = 0;
+  /** The scheduler's count of rounds when the unit was added. */
+  round = 0;
   /** The neighbours among the connection's unfinished units that must take effect in order (X7). */
   previous: Unit | null = null;
   next: Unit | null = null;

@@ -282,6 +282,7 @@ export class PartitionWorld {
 
   #host(): PrimaryHost {
     return {
+      waveProgress: { effective: 0 },
       replicator: {
         replicate: ({ log }) => {
           this.replicatedUntil = log.next;

@@ -8,6 +8,7 @@ import type { NativeKeys } from '../../../src/redis/execution/native-keys.ts';
 import { Scheduler } from '../../../src/redis/execution/scheduler.ts';
 import type { Transactions } from '../../../src/redis/execution/transactions.ts';
 import { type Outcome, Unit } from '../../../src/redis/execution/unit.ts';
+import type { Waves } from '../../../src/redis/execution/waves.ts';
 import type { ReplyError } from '../../../src/redis/reply.ts';
 import fc from '../../helpers/fast-check.ts';
 
@@ -44,9 +45,11 @@ class Model {
 
   constructor(isStrict: boolean) {
     const transactions = { run: (units: Unit[]) => this.#request(units) } as unknown as Transactions;
-    const executor = new Executor({} as NativeKeys, transactions, (error) => replyOfError(error) as ReplyError);
+    const waves = { start: () => false } as unknown as Waves;
+    const executor = new Executor({} as NativeKeys, transactions, waves, (error) => replyOfError(error) as ReplyError);
     this.#isStrict = isStrict;
-    this.#schedulers = [new Scheduler(executor, isStrict), new Scheduler(executor, isStrict)];
+    this.#schedulers = [0, 1].map(() => new Scheduler(executor, () => undefined));
+    for (const scheduler of this.#schedulers) scheduler.trySetOrder(isStrict);
   }
 
   /** Returns the earlier units that must take effect before this one. */

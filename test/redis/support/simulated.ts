@@ -35,7 +35,7 @@ export class SimGateway {
     this.#seat = seat;
     this.#process = c.sim.addBystander(`gateway of ${seat.process?.name}`);
     const node = nodeOf(seat);
-    const all = { crossSlot: 'reject', order: 'slot', allowsFlush: false, ...settings } as const;
+    const all = { crossSlot: 'reject', order: undefined, allowsFlush: false, ...settings } as const;
     const gateway = new RedisGateway(node, all, new Clients(node.context, this.#openClient));
     this.gateway = gateway;
     // A simulation never yields to the event loop, so it could not load the engine itself.

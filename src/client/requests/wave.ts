@@ -1,0 +1,137 @@
+/**
+ * The client's side of a wave (R32): requests on any keys, its *steps*, that take effect in order. Only the first
+ * unfinished step, the *head*, is ever sent or repeated, and it takes the waiting steps after it along. Retries
+ * therefore keep the order. The client must not order its calls by key (R29) as well.
+ */
+import { KeyvalError } from '../../errors.ts';
+import { GETK } from '../../protocol/opcode.ts';
+import type { RequestParts } from './dispatcher.ts';
+import type { Operation } from './operation.ts';
+import { NO_SEQUENCE } from './session.ts';
+
+export const SKIPPED_TEXT =
+  'the command did not run, because an earlier command on this connection that it had to follow failed';
+
+export interface WaveOptions {
+  /** The time that each step has once it may be sent. */
+  readonly timeoutMs: number;
+  /** True to give the reads log entries (R30), so that a repeated one cannot see later writes. */
+  readonly logsReads: boolean;
+  /** Called when a later step is sent first, because the earlier frame could not order all steps. */
+  onResumed?(): void;
+}
+
+/** A wave's calls never reject. Each may submit one read or write of a single key synchronously, and others later. */
+export interface WaveCalls<T> extends WaveOptions {
+  /** The calls to make. The wave ends before the first that returns undefined. */
+  readonly calls: readonly (() => Promise<T> | undefined)[];
+  /** Returns true if a call may still take effect, or has found no primary. The unsent steps then fail (X9). */
+  isOutage(result: T): boolean;
+  /** Receives the results in order. */
+  onEnded(result: T, index: number): void;
+}
+
+export class Wave {
+  readonly #parts: RequestParts;
+  readonly #options: WaveOptions;
+  /** The request of each call, or null for a call that has ended without one. */
+  readonly #steps: (Operation | null)[] = [];
+  #head = 0;
+  /** The indexes of the first step of the latest attempt, and of the step after its last. */
+  #sentFrom = -1;
+  #sentUntil = 0;
+  #isCancelled = false;
+
+  constructor(parts: RequestParts, options: WaveOptions) {
+    this.#parts = parts;
+    this.#options = options;
+  }
+
+  /** Adds the step of the next call. */
+  add(step: Operation | null): void {
+    this.#steps.push(step);
+    if (step === null) return;
+    step.wave = this;
+    step.waveIndex = this.#steps.length - 1;
+    step.isLogged = this.#options.logsReads && step.opcode === GETK;
+    step.copyInput();
+    this.#park(step);
+  }
+
+  /** Sends each step that still waits when the calls before it have ended, including their further requests. */
+  async run<T>(results: readonly Promise<T>[], calls: WaveCalls<T>): Promise<void> {
+    for (const [index, running] of results.entries()) {
+      this.#head = index;
+      const head = this.#steps[index];
+      if (head && !head.done) this.#parts.waiting.wake([head]);
+      const result = await running;
+      this.#isCancelled ||= calls.isOutage(result);
+      calls.onEnded(result, index);
+    }
+  }
+
+  /** Returns the steps that an attempt of `step` may carry. It returns none if it has parked or failed `step`. */
+  take(step: Operation): Operation[] {
+    const { waiting, endings } = this.#parts;
+    if (step.waveIndex !== this.#head) this.#park(step);
+    else if (this.#isCancelled) endings.reject(step, new KeyvalError('KV_NO_QUORUM', SKIPPED_TEXT));
+    else {
+      const taken = [step];
+      // A wave that keeps stopping early, as on a full node, is not encoded in full each time.
+      const progress = this.#sentFrom < 0 || this.#sentFrom === this.#head ? Infinity : this.#head - this.#sentFrom;
+      for (let at = this.#head + 1; at < this.#steps.length && taken.length <= 8 * progress; at += 1) {
+        const next = this.#steps[at];
+        if (next && !(waiting.has(next) && this.#mayShare(step) && this.#mayShare(next))) break;
+        if (next) taken.push(next);
+      }
+      if (this.#sentFrom < this.#head) this.#startHead(step);
+      this.#sentUntil = this.#head + 1;
+      return taken;
+    }
+    return [];
+  }
+
+  /** Returns false for a read that the primary has declined to log. No step may be in flight behind it. */
+  #mayShare({ opcode, isLogged }: Operation): boolean {
+    return opcode !== GETK || isLogged === this.#options.logsReads;
+  }
+
+  /** Restarts the timeouts, because each step has the one that it would have if it were sent alone. */
+  #startHead(head: Operation): void {
+    if (this.#sentFrom >= 0) this.#options.onResumed?.();
+    this.#sentFrom = this.#head;
+    head.deadlineMs = this.#parts.clock.monotonicMs() + this.#options.timeoutMs;
+    for (let at = this.#head + 1; at < this.#steps.length; at += 1) {
+      const step = this.#steps[at];
+      if (step) step.deadlineMs = Math.max(step.deadlineMs, head.deadlineMs);
+    }
+  }
+
+  /** Records that a step is about to be sent with the head. */
+  onTakenAlong(step: Operation): void {
+    this.#sentUntil = step.waveIndex + 1;
+    step.deadlineMs = (this.#steps[this.#head] as Operation).deadlineMs;
+  }
+
+  /** Returns true if the reply to a read without a log entry must be discarded, because an earlier read may be newer. */
+  isEarly({ waveIndex, isLogged }: Operation): boolean {
+    if (isLogged) return false;
+    if (waveIndex >= this.#sentUntil) return true;
+    let previous = waveIndex - 1;
+    while (this.#steps[previous] === null) previous -= 1;
+    return previous >= this.#sentFrom && !this.#steps[previous]?.done;
+  }
+
+  /**
+   * Lets a step wait until it is sent with a head. If no attempt of it can be in a log, it can wait for any time, and
+   * returns its sequence number, which would hold back the session's other writes (R22).
+   */
+  #park(step: Operation): void {
+    const { waiting, endings } = this.#parts;
+    waiting.add(step);
+    if (step.isLogged ? step.attempts > 0 : step.unknown) return;
+    step.deadlineMs = Number.POSITIVE_INFINITY;
+    endings.returnSequence(step);
+    step.sequence = NO_SEQUENCE;
+  }
+}
