@@ -23,6 +23,7 @@ const DEFAULT_SECONDS: Readonly<Record<Simulation, number>> = {
   coordination: SECONDS,
   worlds: 0, // Each seed draws its duration.
   policies: 0,
+  waves: 0,
   sick: DEFAULT_MIX.lasts,
   apps: DEFAULT_MIX.lasts,
   raft: 20,

@@ -11,7 +11,8 @@
  * The second line names the simulation that must detect the mutant, and the maximum number of seeds. The simulations
  * are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with (`coordination`)
  * transactions, watches and ephemeral keys, lasting faults (`sick`), sick applications (`apps`), seeds that draw their
- * entire configuration without (`worlds`) or with quotas and histories (`policies`), and the Raft core alone (`raft`).
+ * entire configuration without (`worlds`) or with quotas and histories (`policies`) or waves (`waves`), and the Raft
+ * core alone (`raft`).
  * The `-` lines must occur exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes
  * may follow, each with its file name.
  */
@@ -31,6 +32,7 @@ export const SIMULATIONS = [
   'apps',
   'worlds',
   'policies',
+  'waves',
   'raft',
 ] as const;
 export type Simulation = (typeof SIMULATIONS)[number];

@@ -32,8 +32,9 @@ const simulations: Readonly<Record<Simulation, () => Promise<Run>>> = {
   coordination: () => mixOf((seconds) => ({ seconds, coordination: 'all' })),
   sick: () => mixOf((lasts) => ({ lasts, sick: 'all' })),
   apps: () => mixOf((lasts) => ({ lasts, sick: 'apps' })),
-  worlds: () => worldsWith('policies=none'),
-  policies: () => worldsWith('policies=both'),
+  worlds: () => worldsWith('policies=none,waves=none'),
+  policies: () => worldsWith('policies=both,waves=none'),
+  waves: () => worldsWith('policies=none,waves=chains,partitions=4,primaries=together'),
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');
     return async (seed, seconds) => {

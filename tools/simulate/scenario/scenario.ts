@@ -71,6 +71,7 @@ import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { ProgressChecks } from './progress-checks.ts';
 import { ResendCheck } from './resend-check.ts';
 import { WantedCheck } from './wanted-check.ts';
+import { WaveRun } from './wave-run.ts';
 import { Workload } from './workload.ts';
 
 export interface RunOptions {
@@ -229,6 +230,7 @@ class Scenario {
   readonly #coordination: CoordinationRun | null;
   readonly #apps: AppsRun | null;
   readonly #policies: PolicyRun | null;
+  readonly #waves: WaveRun | null;
   #combined: CombinedRun | null = null;
   #figures: readonly string[] = [];
 
@@ -264,6 +266,7 @@ class Scenario {
         this.#coordination?.started(seat, node);
         this.#apps?.started(node);
         this.#policies?.started(node);
+        this.#waves?.started(node);
       },
       stopping: (node) => this.#store?.stops.stopping(node),
       stopped: (seat, node, isComplete) => this.#store?.stops.stopped(seat, node, isComplete),
@@ -282,6 +285,7 @@ class Scenario {
     this.#coordination = options.coordination ? new CoordinationRun(this.#load) : null;
     this.#apps = options.hasSickApps ? new AppsRun(this.#load) : null;
     this.#policies = this.#choosePolicies(settings);
+    this.#waves = this.#hasWaves(settings) ? new WaveRun(this.#load) : null;
     this.#observer.isQuotaEviction = (node, key): boolean =>
       this.#policies?.quotas.explainsEviction(node, key) ?? false;
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
@@ -306,6 +310,11 @@ class Scenario {
     if (this.#draws === null || this.#sick !== null || this.#apps !== null) return null;
     const plan = drawPolicies(this.#draws, settings, this.#drill !== null);
     return plan && new PolicyRun(this.#load, plan, this.#untilMs);
+  }
+
+  #hasWaves({ partitions }: ClusterSettings): boolean {
+    if (this.#sick !== null || this.#apps !== null || partitions === 1) return false;
+    return this.#draws?.pick('waves', ['none', 'chains', 'chains']) === 'chains';
   }
 
   /** True if the run follows a script, whose failures three replicas must survive. */
@@ -411,6 +420,7 @@ class Scenario {
     this.#coordination?.start();
     this.#apps?.start();
     this.#policies?.start();
+    this.#waves?.start();
     this.#runner.plan(this.faults);
     if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));

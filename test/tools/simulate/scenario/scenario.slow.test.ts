@@ -70,7 +70,7 @@ test('R24: a large put that is rejected and retried violates no invariant (regre
   t.is(breach, null);
 });
 
-const PLAIN_WORLD = { policies: 'none', upgrade: 'none', 'stored-version': 'none' };
+const PLAIN_WORLD = { policies: 'none', waves: 'none', upgrade: 'none', 'stored-version': 'none' };
 const HELD_UPGRADE = { upgrade: 'rolling', hold: 'one' };
 
 for (const [seed, title, set] of [

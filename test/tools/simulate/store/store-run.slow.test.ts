@@ -2,7 +2,7 @@ import test from 'ava';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 import { DEFAULT_MIX, runOptions } from '../../../../tools/simulate/seed-mix.ts';
 
-const PLAIN_WORLDS = { ...DEFAULT_MIX, set: 'policies=none,upgrade=none,stored-version=none' };
+const PLAIN_WORLDS = { ...DEFAULT_MIX, set: 'policies=none,waves=none,upgrade=none,stored-version=none' };
 
 test('S12: a stalled watcher may read a stored change after a restore of the disks has discarded it', async (t) => {
   const { breach, counters } = await runSeed(runOptions(100_052_951, PLAIN_WORLDS), false);
@@ -31,7 +31,7 @@ for (const [seed, title, event] of [
   ],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
-    const { breach, counters } = await runSeed(runOptions(seed, DEFAULT_MIX), false);
+    const { breach, counters } = await runSeed(runOptions(seed, { ...DEFAULT_MIX, set: 'waves=none' }), false);
     t.is(breach, null);
     t.true((counters.happened[event] ?? 0) > 0);
   });

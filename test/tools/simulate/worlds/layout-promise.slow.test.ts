@@ -14,6 +14,7 @@ const DEFAULTS = {
   'slow-nodes': 'set-aside',
   'catch-up': 'false',
   policies: 'none',
+  waves: 'none',
 };
 const THROUGH = { kind: 'local', mode: 'through' } as const;
 const CASES = [

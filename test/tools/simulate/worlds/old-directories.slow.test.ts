@@ -9,6 +9,7 @@ const SMALL_WORLD = {
   'round-trip': '1',
   upgrade: 'none',
   policies: 'none',
+  waves: 'none',
   sickness: 'none',
   sizes: 'false',
   'catch-up': 'false',

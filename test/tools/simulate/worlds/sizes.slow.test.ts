@@ -18,6 +18,7 @@ function runWorld(set: Choices): Promise<RunResult> {
       'round-trip': '1',
       operator: 'false',
       policies: 'none',
+      waves: 'none',
       'watch-backlog-bytes': '8192',
       'value-bytes': '65537',
       'catch-up-bytes': '65537',
