@@ -20,7 +20,7 @@ import { OutageError, RestrictionError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
-import { hasWaves, Waves } from './execution/waves.ts';
+import { hasWaves } from './execution/waves.ts';
 import { ListWaits } from './list-waits.ts';
 import { Listings } from './listings.ts';
 import { OtherNodes } from './other-nodes.ts';
@@ -85,7 +85,7 @@ export class RedisGateway {
     this.keys = new NativeKeys(node, clients);
     this.transactions = new Transactions(node, this.keys);
     this.broker = new Broker(node.context, clients);
-    this.executor = new Executor(this.keys, this.transactions, new Waves(node.context, this.keys), this.toReply);
+    this.executor = new Executor(node.context, this.keys, this.transactions, this.toReply);
     const others = new OtherNodes(node.context, clients);
     this.scripts = new Scripts(node.context.ports.clock, others);
     this.census = new Census(node.context, this.broker, others);

@@ -69,7 +69,7 @@ export class Replies {
     if (read.isLogged) acknowledgeLater(this.#parts, read, body.length);
     // A transaction's read without a turn waits in no queue, so its duration is the round trip (C40).
     else if ((read.flags & TurnFlag.named) === 0) link.roundTripMs = link.lastReceivedAtMs - read.sentAtMs;
-    if (isEarlyRead(read)) return this.#onEarly(link, read);
+    if (isEarlyRead(read) || read.wave?.isEarly(read)) return this.#onEarly(link, read);
     // A reply that is small enough to be logged is always complete.
     const callEnded = body.length > LOGGED_REPLY_BYTES_MAX ? pagedReadEnds.get(read) : undefined;
     if (callEnded === undefined) return this.#resolve(link, read, body);

@@ -9,15 +9,15 @@ import { readI32, readU32, writeU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { WAVE_VERSION } from '../../protocol/limits.ts';
+import { WAVE_BYTES_MAX, WAVE_VERSION } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { roundTripFlags, TurnFlag } from '../../protocol/turn-codec.ts';
-import { PENDING_EPOCH, WriteFlag } from '../../protocol/write.ts';
+import { PENDING_EPOCH, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fenceByChanceWarning, fencePartitionError, locksOf } from '../input/fence.ts';
 import type { CallOrder } from '../order/call-order.ts';
-import { precedesSentWrite } from '../order/pipelining.ts';
+import { hasLogEntry, precedesSentWrite } from '../order/pipelining.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Availability } from './availability.ts';
 import type { RequestParts } from './dispatcher.ts';
@@ -124,7 +124,7 @@ export class Sender {
 
   startWave<T>(options: WaveCalls<T>): number {
     const wave = new Wave(this.#parts, options);
-    const results: Promise<T>[] = [];
+    const results: Promise<T | null>[] = [];
     const steps: Operation[] = [];
     this.#submitted = steps;
     try {
@@ -140,7 +140,7 @@ export class Sender {
       this.#submitted = null;
     }
     // Otherwise, each partition's first step would end a frame, and then wait for a round trip.
-    for (const step of steps) if (step.isLogged || step.row.mutates) this.#attachAhead(step);
+    for (const step of steps) if (hasLogEntry(step)) this.#attachAhead(step);
     void wave.run(results, options);
     return results.length;
   }
@@ -167,11 +167,13 @@ export class Sender {
     frames.write(op.WAVE, 0);
     for (const one of steps) {
       if (this.#linkIfReady(one) !== link) break;
+      const bytes = frames.length - at + WRITE_KEY + this.#encoder.key.length + (one.payload?.length ?? 0);
+      if (bytes > WAVE_BYTES_MAX && one !== step) break;
       this.#waiting.delete(one);
       one.cancelRetry();
       wave.onTakenAlong(one);
       if (one.opcode === op.GETK) this.#sendGet(one, link);
-      else this.#sendWrite(one, link);
+      else this.#send(one, link);
     }
     writeU32(frames.buffer, at, frames.length - at - LENGTH_BYTES);
     return true;
@@ -181,7 +183,7 @@ export class Sender {
   #linkIfReady(step: Operation): NodeLink | null {
     const link = this.#router.known && this.#assignPartition(step) ? this.#primaryOf(step) : null;
     if (!link?.up || link.version < WAVE_VERSION) return null;
-    if (step.opcode === op.GETK && !step.isLogged) return link;
+    if (!hasLogEntry(step)) return link;
     const attachment = this.#session.at(step.partition);
     const hasSequence =
       step.sequence === NO_SEQUENCE

@@ -5,6 +5,7 @@
  */
 import { KeyvalError } from '../../errors.ts';
 import { GETK } from '../../protocol/opcode.ts';
+import { hasLogEntry } from '../order/pipelining.ts';
 import type { RequestParts } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE } from './session.ts';
@@ -15,32 +16,37 @@ export const SKIPPED_TEXT =
 export interface WaveOptions {
   /** The time that each step has once it may be sent. */
   readonly timeoutMs: number;
-  /** True to give the reads log entries (R30), so that a repeated one cannot see later writes. */
+  /** True to give each GETK a log entry (R30), so that a repeated one cannot see later writes. */
   readonly logsReads: boolean;
-  /** Called when a later step is sent first, because the earlier frame could not order all steps. */
-  onResumed?(): void;
 }
 
-/** A wave's calls never reject. Each may submit one read or write of a single key synchronously, and others later. */
 export interface WaveCalls<T> extends WaveOptions {
-  /** The calls to make. The wave ends before the first that returns undefined. */
-  readonly calls: readonly (() => Promise<T> | undefined)[];
+  /**
+   * The calls to make. Each may submit one request synchronously, and reads later. It never rejects, and resolves with
+   * null if it has had no effect and must be made in another way. The wave ends before a call that returns undefined.
+   */
+  readonly calls: readonly (() => Promise<T | null> | undefined)[];
   /** Returns true if a call may still take effect, or has found no primary. The unsent steps then fail (X9). */
   isOutage(result: T): boolean;
+  /** Returns the result of a call that has resolved with null and cannot be withdrawn. It must not run after an outage. */
+  repeat(index: number, followsOutage: boolean): Promise<T>;
   /** Receives the results in order. */
   onEnded(result: T, index: number): void;
+  /** Ends the wave early. The calls from `index` on have had no effect, and `wasNull` describes the first of them. */
+  onWithdrawn(index: number, wasNull: boolean): void;
 }
 
 export class Wave {
   readonly #parts: RequestParts;
   readonly #options: WaveOptions;
-  /** The request of each call, or null for a call that has ended without one. */
+  /** The request of each call, or null for a call that has none. */
   readonly #steps: (Operation | null)[] = [];
   #head = 0;
   /** The indexes of the first step of the latest attempt, and of the step after its last. */
   #sentFrom = -1;
   #sentUntil = 0;
-  #isCancelled = false;
+  /** In both states other than `running`, no step is sent any more. */
+  #state: 'running' | 'failed' | 'withdrawn' = 'running';
 
   constructor(parts: RequestParts, options: WaveOptions) {
     this.#parts = parts;
@@ -58,30 +64,47 @@ export class Wave {
     this.#park(step);
   }
 
-  /** Sends each step that still waits when the calls before it have ended, including their further requests. */
-  async run<T>(results: readonly Promise<T>[], calls: WaveCalls<T>): Promise<void> {
+  /**
+   * Ends the calls in order. If a frame could not order all steps, the others are withdrawn, because their TTLs and
+   * checks age. Steps that may be in a log are repeated instead.
+   */
+  async run<T>(results: readonly Promise<T | null>[], calls: WaveCalls<T>): Promise<void> {
     for (const [index, running] of results.entries()) {
       this.#head = index;
       const head = this.#steps[index];
-      if (head && !head.done) this.#parts.waiting.wake([head]);
-      const result = await running;
-      this.#isCancelled ||= calls.isOutage(result);
+      if (head && this.#parts.waiting.has(head)) {
+        if (index > 0 && this.#tryWithdraw(index)) return calls.onWithdrawn(index, false);
+        this.#parts.waiting.wake([head]);
+      }
+      let result = await running;
+      if (result === null && this.#tryWithdraw(index + 1)) return calls.onWithdrawn(index, true);
+      result ??= await calls.repeat(index, this.#state === 'failed');
+      if (calls.isOutage(result)) this.#state = 'failed';
       calls.onEnded(result, index);
     }
+  }
+
+  /** Gives up the steps from `index` on, unless one of them may be in a log. */
+  #tryWithdraw(index: number): boolean {
+    const { waiting } = this.#parts;
+    const steps = this.#steps.slice(index).filter((step) => step !== null);
+    const isHarmless = (step: Operation): boolean => !hasLogEntry(step) || (waiting.has(step) && !mayBeInLog(step));
+    if (this.#state === 'failed' || !steps.every(isHarmless)) return false;
+    this.#state = 'withdrawn';
+    waiting.wake(steps);
+    return true;
   }
 
   /** Returns the steps that an attempt of `step` may carry. It returns none if it has parked or failed `step`. */
   take(step: Operation): Operation[] {
     const { waiting, endings } = this.#parts;
-    if (step.waveIndex !== this.#head) this.#park(step);
-    else if (this.#isCancelled) endings.reject(step, new KeyvalError('KV_NO_QUORUM', SKIPPED_TEXT));
+    if (step.waveIndex !== this.#head && this.#state !== 'withdrawn') this.#park(step);
+    else if (this.#state !== 'running') endings.reject(step, new KeyvalError('KV_NO_QUORUM', SKIPPED_TEXT));
     else {
       const taken = [step];
-      // A wave that keeps stopping early, as on a full node, is not encoded in full each time.
-      const progress = this.#sentFrom < 0 || this.#sentFrom === this.#head ? Infinity : this.#head - this.#sentFrom;
-      for (let at = this.#head + 1; at < this.#steps.length && taken.length <= 8 * progress; at += 1) {
+      for (let at = this.#head + 1; at < this.#steps.length && this.#mayShare(step); at += 1) {
         const next = this.#steps[at];
-        if (next && !(waiting.has(next) && this.#mayShare(step) && this.#mayShare(next))) break;
+        if (next && !(waiting.has(next) && this.#mayShare(next))) break;
         if (next) taken.push(next);
       }
       if (this.#sentFrom < this.#head) this.#startHead(step);
@@ -98,7 +121,6 @@ export class Wave {
 
   /** Restarts the timeouts, because each step has the one that it would have if it were sent alone. */
   #startHead(head: Operation): void {
-    if (this.#sentFrom >= 0) this.#options.onResumed?.();
     this.#sentFrom = this.#head;
     head.deadlineMs = this.#parts.clock.monotonicMs() + this.#options.timeoutMs;
     for (let at = this.#head + 1; at < this.#steps.length; at += 1) {
@@ -129,9 +151,14 @@ export class Wave {
   #park(step: Operation): void {
     const { waiting, endings } = this.#parts;
     waiting.add(step);
-    if (step.isLogged ? step.attempts > 0 : step.unknown) return;
+    if (mayBeInLog(step)) return;
     step.deadlineMs = Number.POSITIVE_INFINITY;
     endings.returnSequence(step);
     step.sequence = NO_SEQUENCE;
   }
+}
+
+/** Returns true if an earlier attempt of a step that is not in flight may have a log entry. */
+function mayBeInLog({ isLogged, attempts, unknown }: Operation): boolean {
+  return isLogged ? attempts > 0 : unknown;
 }

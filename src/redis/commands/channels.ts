@@ -19,6 +19,7 @@ const publish: DataCommand = {
   arity: 3,
   rights: WRITE,
   effect: 'publish',
+  waveRole: 'plain',
   keyIndexes: () => [],
   run(overlay, [, channel = '', text = ''], { connection, prefix }) {
     overlay.publish(nativeChannelOf(prefix, channel), text);

@@ -43,10 +43,12 @@ export interface DataCommand extends Named {
   /** True for the commands of collections. Only they use values without needing `read`. */
   readonly opensCollections?: boolean;
   /**
-   * Set if `send` starts with one request on the command's key, so that it can be part of a wave (X27). A `replace` may
+   * Set if `send` starts with one request, which can be a step of a wave (X27). A `replace` may
    * store any value, and an `increment` reads its key again if it fails.
    */
   readonly waveRole?: 'plain' | 'replace' | 'increment' | undefined;
+  /** Returns false if `send` will probably return undefined, so that a wave plans a transaction. */
+  hasRequest?(args: Args): boolean;
   /** Returns the permissions for the key at this index of the call's keys, if they are fewer than `rights`. */
   rightsOfKey?(at: number): readonly Right[];
   /** Returns the indexes of the keys in `args`. By default, the first argument is the only key. */

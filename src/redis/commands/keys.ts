@@ -92,6 +92,7 @@ function expiry(name: string, form: TimeForm): DataCommand {
     rights: WRITE,
     effect: (args, { unixMs }) => (Number(args[2]) * form.unitMs > (form.isAbsolute ? unixMs : 0) ? 'write' : 'delete'),
     waveRole: 'plain',
+    hasRequest: (args) => args.length === 3,
     run(overlay, args) {
       const [key, conditions] = [args[1] as string, conditionsOf(args)];
       const ttlMs = ttlOf(name, args[2] as string, form, overlay.unixMs, false);

@@ -79,6 +79,7 @@ const set: DataCommand = {
   arity: -3,
   effect: effectOfOptions,
   waveRole: 'replace',
+  hasRequest: (args) => !args.some((argument, at) => at > 2 && /^(xx|get|keepttl)$/i.test(argument)),
   rights: (args) =>
     args.length > 3 && args.some((argument, at) => at > 2 && optionOf(argument) === 'get') ? READ_WRITE : WRITE,
   run(overlay, args) {

@@ -1,5 +1,6 @@
 /** Executes the units of all connections: as native requests, in waves (X27), in the batches of their slots (X4), or alone. */
 import { KeyvalError } from '../../errors.ts';
+import type { NodeContext } from '../../node/context.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
@@ -9,7 +10,7 @@ import type { NativeKeys } from './native-keys.ts';
 import type { Runner, Scheduler } from './scheduler.ts';
 import type { Transactions } from './transactions.ts';
 import { type Outcome, Unit } from './unit.ts';
-import type { Waves } from './waves.ts';
+import { Waves } from './waves.ts';
 
 const toOutcome = (reply: Reply): Outcome => [reply];
 
@@ -21,8 +22,13 @@ export class Executor implements Runner {
   /** The batches of each slot that has queued or batched units. */
   readonly #slots: Map<string, Batches> = new Map();
 
-  constructor(keys: NativeKeys, transactions: Transactions, waves: Waves, toReply: (error: unknown) => ReplyError) {
-    this.#waves = waves;
+  constructor(
+    context: NodeContext,
+    keys: NativeKeys,
+    transactions: Transactions,
+    toReply: (error: unknown) => ReplyError,
+  ) {
+    this.#waves = new Waves(context, keys, transactions, this);
     this.#keys = keys;
     this.#transactions = transactions;
     this.#toReply = toReply;
@@ -45,7 +51,7 @@ export class Executor implements Runner {
   }
 
   startWave(first: Unit): boolean {
-    return this.#waves.start(first, (unit) => this.send(unit));
+    return this.#waves.start(first);
   }
 
   runAlone(unit: Unit): Promise<Outcome> {

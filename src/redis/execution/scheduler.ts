@@ -7,7 +7,7 @@ import { SKIPPED_TEXT } from '../../client/requests/wave.ts';
 import type { Effect } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
 import { isRelease, type Outcome, type Unit } from './unit.ts';
-import { fitsWave } from './waves.ts';
+import { fitsWave } from './wave-plan.ts';
 
 export interface Runner {
   /** Sends a unit as a native request, or returns undefined if it has none. */
@@ -149,7 +149,7 @@ export class Scheduler {
     return true;
   }
 
-  /** Restarts a unit that its slot's queue has returned. The queue must first reset the state of all such units. */
+  /** Restarts a unit that its slot's queue or a wave has returned. Those must first reset the state of all such units. */
   takeBack(unit: Unit): void {
     this.#start(unit);
   }

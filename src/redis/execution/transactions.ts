@@ -1,6 +1,6 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
-import { ABSENT, type Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat, type TransactionParts } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -14,7 +14,8 @@ import { type Call, usesValues } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
 import { STARVED } from '../lua/limits.ts';
 import { announceRelayUse } from '../pubsub/relay-use.ts';
-import type { Reply } from '../reply.ts';
+import { type Reply, ReplyError } from '../reply.ts';
+import { sizeOf } from '../requests.ts';
 import { LargeValues } from './large-values.ts';
 import type { NativeKeys } from './native-keys.ts';
 import { NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
@@ -43,6 +44,18 @@ const CONTENDED_KEYS_MAX = 1024;
  * would probably conflict too.
  */
 const READ_CONFLICTS_MAX = 3;
+
+/** The largest value on which a unit may run ahead of its turn. */
+const AHEAD_VALUE_BYTES_MAX: number = 16 * 1024;
+
+/** The result of units that have run ahead of their turn (X27). */
+interface RunAhead {
+  readonly outcomes: Outcome[];
+  /** The estimated size of the commit and of the replies. */
+  readonly bytes: number;
+  /** Checks the keys and commits, once. It rejects with KV_CONFLICT if a key has changed. */
+  commit(): Promise<Outcome[]>;
+}
 
 export class Transactions {
   readonly #context: NodeContext;
@@ -101,6 +114,45 @@ export class Transactions {
     }
     this.#predictions.score(firstCallOf(units), false);
     return this.#readAndRun(units, keys);
+  }
+
+  /** True while slow units have to wait (X14). */
+  get isPausing(): boolean {
+    return this.#pacer.pause(this.#context.ports.clock.monotonicMs()) !== null;
+  }
+
+  /**
+   * Reads the keys of units ahead of their turn, with one request, and returns a function that runs them. Either resolves
+   * with null if the units need `run`, as they do for a large value, an undeclared key, a message or a limit.
+   * @throws KeyvalError if the read fails.
+   */
+  async readAhead(units: readonly Unit[], keys: readonly string[]): Promise<(() => Promise<RunAhead | null>) | null> {
+    const parts = this.#partsFor(null, () => AHEAD_VALUE_BYTES_MAX);
+    const attempt = new Attempt(parts, null);
+    await attempt.readEntries(keys);
+    if (keys.some((key) => attempt.entryOf(key).size > AHEAD_VALUE_BYTES_MAX)) return null;
+    return () => this.#runAhead(units, keys, attempt, parts.deadlineMs).catch(() => null);
+  }
+
+  async #runAhead(
+    units: readonly Unit[],
+    keys: readonly string[],
+    attempt: Attempt,
+    deadlineMs: number,
+  ): Promise<RunAhead | null> {
+    if (units.some(maybeSlow))
+      for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
+    const covers = (key: string): boolean => keys.includes(key);
+    const entryOf = (key: string): ReadEntry => (covers(key) ? attempt.entryOf(key) : ABSENT);
+    const run = new Run({ keys, entryOf, covers }, this.#context.ports.clock);
+    for (const unit of units) unit.scripts = null;
+    this.#pacer.charge(() => run.execute(units));
+    const { outcomes } = run;
+    if (run.isDiscarded || run.isSuspended || outcomes.length < units.length || run.messages.length > 0) return null;
+    const commit = (): Promise<Outcome[]> =>
+      this.#commit(units, keys, attempt, run, keys.length > 0).then(() => outcomes);
+    const replies = outcomes.flatMap((outcome) => (outcome instanceof ReplyError ? [] : (outcome ?? [])));
+    return { outcomes, commit, bytes: run.writtenBytes + sizeOf(replies) };
   }
 
   /** Runs units on the predicted state of their key (X19). Returns null, without any effect, if they need a read. */
@@ -243,14 +295,21 @@ export class Transactions {
     }
   }
 
-  async #commit(units: readonly Unit[], keys: readonly string[], attempt: Attempt, overlay: Run): Promise<void> {
+  /** With `checksReads`, it sends a commit even if the units write nothing. */
+  async #commit(
+    units: readonly Unit[],
+    keys: readonly string[],
+    attempt: Attempt,
+    overlay: Run,
+    checksReads = false,
+  ): Promise<void> {
     const first = units[0] as Unit;
     const slot = first.isRelayed ? tagOf(RELAY_PREFIX) : first.slot;
     if (overlay.messages.some(({ channel }) => channel.startsWith(RELAY_PREFIX)))
       await announceRelayUse(this.#context, this.#keys.client.timeoutMs);
     const steps = this.#stepsOf(overlay, slot);
-    if (steps.length > 0 || first.fence !== null) {
-      // A commit needs at least one operation, so a fenced unit without writes checks all keys.
+    if (steps.length > 0 || first.fence !== null || checksReads) {
+      // A commit needs at least one operation, so one without writes checks all keys.
       if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
       for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
       if (overlay.revises) this.#allowExpiry(attempt, overlay);

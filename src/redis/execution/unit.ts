@@ -45,6 +45,8 @@ export class Unit {
   task: (() => Promise<Reply>) | null = null;
   /** True if the unit must not be part of a batch. */
   isAlone = false;
+  /** True if the unit has failed to run ahead of its turn, so that it must not be part of a wave again (X27). */
+  avoidsWaves = false;
   /** The lock that the unit releases, if it is a KV.UNLOCK outside a block. */
   releasedLock: string | null = null;
   /** True for KV.LIMIT, whose client orders the calls on a key. */

@@ -1,83 +1,147 @@
-/** Sends a connection's consecutive plain commands in different slots as a wave, which keeps their order (X27). */
+/** Runs a connection's consecutive units in different slots as a wave, which keeps their order (X27). */
+import type { Client } from '../../client/client.ts';
+import { SKIPPED_TEXT } from '../../client/requests/wave.ts';
 import type { NodeContext } from '../../node/context.ts';
 import { WAVE_BYTES_MAX, WAVE_STEPS_MAX, WAVE_VERSION } from '../../protocol/limits.ts';
-import type { Call } from '../commands/command.ts';
-import { OutageError } from '../errors.ts';
+import { withTimeout } from '../../waiting.ts';
+import { OutageError, replyOfError } from '../errors.ts';
 import type { NativeKeys } from './native-keys.ts';
-import type { Scheduler } from './scheduler.ts';
+import type { Runner, Scheduler } from './scheduler.ts';
+import type { Transactions } from './transactions.ts';
 import type { Outcome, Unit } from './unit.ts';
+import { fitsWave, planWave, STEP_BYTES_MAX, type WaveStep } from './wave-plan.ts';
 
-/** The most that a step's arguments may have. Its value is then sent inline, also with a header (Y3). */
-const STEP_BYTES_MAX: number = 60 * 1024;
-/** More than the size of a request without its key and value. */
-const HEADER_BYTES = 128;
+/** Starts a step, and resolves with the outcomes of its units, or with null if they have had no effect. */
+type StepCall = () => Promise<Outcome[] | null> | undefined;
+
+/** How long a wave waits for the keys of its transactions, so that a stalled one does not delay the steps before it. */
+const READ_AHEAD_MS_MAX = 600;
+
+const inList = (outcome: Outcome): Outcome[] => [outcome];
 
 export function hasWaves({ clusterMap }: NodeContext): boolean {
   return clusterMap !== null && clusterMap.settings.clusterVersion >= WAVE_VERSION;
 }
 
-function bytesOf({ args }: Call): number {
-  let bytes = HEADER_BYTES;
-  for (const { length } of args) bytes += length;
-  return bytes;
-}
-
-/** Returns true for a single small command in database 0 that usually has one native request. */
-export function fitsWave({ calls, watched, observed, fence }: Unit): boolean {
-  const call = calls[0];
-  if (calls.length !== 1 || call?.prefix !== '' || watched !== null || observed !== null || fence !== null)
-    return false;
-  return call.command.waveRole !== undefined && bytesOf(call) <= STEP_BYTES_MAX;
-}
-
-/**
- * Returns the wave that starts with `first`, or no units if a batch (X4) or a single request will do. A wave either
- * only reads, or starts and ends with a write, so that as few reads as possible wait for a disk or get a log entry.
- */
-export function waveFrom(first: Unit): Unit[] {
-  const units: Unit[] = [];
-  const isReadOnly = first.effect === 'read';
-  const counted = new Set<string>();
-  let bytes = 0;
-  for (let unit: Unit | null = first; unit?.state === 'waiting' && fitsWave(unit); unit = unit.next) {
-    const call = unit.calls[0] as Call;
-    const key = call.keys[0] as string;
-    bytes += bytesOf(call);
-    if ((isReadOnly && unit.effect !== 'read') || bytes > WAVE_BYTES_MAX || units.length === WAVE_STEPS_MAX) break;
-    // A failed increment reads its key again to choose its error.
-    if (call.command.waveRole === 'increment') counted.add(key);
-    else if (counted.has(key) && (call.command.waveRole === 'replace' || unit.effect === 'delete')) break;
-    units.push(unit);
-  }
-  if (!isReadOnly) units.length = units.findLastIndex(({ effect }) => effect !== 'read') + 1;
-  return units.some(({ slot }) => slot !== first.slot) ? units : [];
-}
-
 export class Waves {
   readonly #context: NodeContext;
   readonly #keys: NativeKeys;
+  readonly #transactions: Transactions;
+  readonly #runner: Pick<Runner, 'send' | 'runAlone'>;
+  /** The most units in the next wave of each connection whose waves have ended early, as with spread primaries. */
+  readonly #sizes: WeakMap<Scheduler, number> = new WeakMap();
 
-  constructor(context: NodeContext, keys: NativeKeys) {
+  constructor(
+    context: NodeContext,
+    keys: NativeKeys,
+    transactions: Transactions,
+    runner: Pick<Runner, 'send' | 'runAlone'>,
+  ) {
     this.#context = context;
     this.#keys = keys;
+    this.#transactions = transactions;
+    this.#runner = runner;
   }
 
   /** Starts the wave of a connection's first unfinished unit, and ends its units in order. Returns false if it has none. */
-  start(first: Unit, send: (unit: Unit) => Promise<Outcome> | undefined): boolean {
-    const units = fitsWave(first) && hasWaves(this.#context) ? waveFrom(first) : [];
-    const client = units.length === 0 ? null : this.#keys.openClient;
+  start(first: Unit): boolean {
+    if (!fitsWave(first) || !hasWaves(this.#context)) return false;
+    const size = this.#sizes.get(first.scheduler as Scheduler) ?? WAVE_STEPS_MAX;
+    const isReadOnly = first.effect === 'read';
+    // Strict reads without log entries would each wait for a round of confirmations.
+    const logsReads = !isReadOnly || this.#context.settings.reads === 'strict';
+    const steps = planWave(first, size, !(isReadOnly && logsReads));
+    const client = steps.length === 0 ? null : this.#keys.openClient;
     if (client === null) return false;
-    const scheduler = first.scheduler as Scheduler;
-    const count = client.dispatcher.startWave<Outcome>({
-      calls: units.map((unit) => () => send(unit)),
-      timeoutMs: client.timeoutMs,
-      // Strict reads without log entries would each wait for a round of confirmations.
-      logsReads: first.effect !== 'read' || this.#context.settings.reads === 'strict',
-      isOutage: (outcome) => outcome instanceof OutageError,
-      onEnded: (outcome, index) => scheduler.end(units[index] as Unit, outcome),
-      onResumed: () => scheduler.countRound(),
-    });
-    for (const unit of units.slice(0, count)) unit.state = 'running';
-    return count > 0;
+    setState(steps, 'running');
+    this.#sizes.set(first.scheduler as Scheduler, Math.min(4 * size, WAVE_STEPS_MAX));
+    const send = (calls: readonly StepCall[]): void => this.#send(client, steps, calls, logsReads);
+    if (isReadOnly || steps.every(({ keys }) => keys === null)) send(steps.map((step) => () => this.#call(step)));
+    else void this.#runAhead(steps).then(send);
+    return true;
   }
+
+  /** Sends a native request, or reads the keys of units that write nothing, and then runs those. */
+  #call({ units, keys }: WaveStep): ReturnType<StepCall> {
+    if (keys === null) return this.#runner.send(units[0] as Unit)?.then(inList);
+    const read = this.#transactions.readAhead(units, keys);
+    return read.then(async (run) => (await run?.())?.outcomes ?? null).catch(outagesOrNull.bind(null, units));
+  }
+
+  /** Reads the keys of all transactions together, and runs them. Returns the calls of the leading steps that fit. */
+  async #runAhead(steps: readonly WaveStep[]): Promise<StepCall[]> {
+    const runs: Awaited<ReturnType<Transactions['readAhead']>>[] = [];
+    const reads = steps.map(async ({ units, keys }, at) => {
+      runs[at] = keys && (await this.#transactions.readAhead(units, keys).catch(() => null));
+    });
+    await withTimeout(Promise.all(reads), { timers: this.#context.ports.timers, ms: READ_AHEAD_MS_MAX });
+    const calls: StepCall[] = [];
+    let bytes = 0;
+    for (const [at, step] of steps.entries()) {
+      // A pause would let the earlier runs age.
+      if (bytes > WAVE_BYTES_MAX / 4 || (at > 0 && step.keys !== null && this.#transactions.isPausing)) break;
+      const ran = step.keys === null ? null : await runs[at]?.();
+      if (step.keys === null) calls.push(() => this.#call(step));
+      else if (ran && ran.bytes <= STEP_BYTES_MAX)
+        calls.push(() => ran.commit().catch(outagesOrNull.bind(null, step.units)));
+      else {
+        avoidWaves(step);
+        break;
+      }
+      bytes += ran?.bytes ?? 0;
+    }
+    return calls;
+  }
+
+  #send(client: Client<string>, steps: readonly WaveStep[], calls: readonly StepCall[], logsReads: boolean): void {
+    const scheduler = steps[0]?.units[0]?.scheduler as Scheduler;
+    const giveBack = (from: number, to: number): void => {
+      setState(steps.slice(from, to), 'waiting');
+      this.#sizes.set(scheduler, 2 * steps.slice(0, from).flatMap(({ units }) => units).length + 2);
+    };
+    const count = client.dispatcher.startWave<Outcome[]>({
+      calls,
+      logsReads,
+      timeoutMs: client.timeoutMs,
+      isOutage: (outcomes) => outcomes.some((outcome) => outcome instanceof OutageError),
+      repeat: (index, followsOutage) => this.#runSingly(steps[index] as WaveStep, followsOutage),
+      onEnded: (outcomes, index) => {
+        for (const [at, unit] of (steps[index] as WaveStep).units.entries())
+          scheduler.end(unit, outcomes[at] as Outcome);
+      },
+      onWithdrawn: (index, wasNull) => {
+        if (wasNull) avoidWaves(steps[index] as WaveStep);
+        giveBack(index, count);
+        scheduler.countRound();
+        scheduler.takeBack(steps[index]?.units[0] as Unit);
+      },
+    });
+    if (count < steps.length) giveBack(count, steps.length);
+    if (count > 0) return;
+    avoidWaves(steps[0] as WaveStep);
+    scheduler.takeBack(steps[0]?.units[0] as Unit);
+  }
+
+  async #runSingly({ units }: WaveStep, followsOutage: boolean): Promise<Outcome[]> {
+    const outcomes: Outcome[] = [];
+    for (const unit of units) {
+      const isSkipped = followsOutage || outcomes.at(-1) instanceof OutageError;
+      outcomes.push(isSkipped ? new OutageError(false, SKIPPED_TEXT) : await this.#runner.runAlone(unit));
+    }
+    return outcomes;
+  }
+}
+
+/** After any error other than an outage, the units have had no effect, and running them in their turn gives the reply. */
+function outagesOrNull(units: readonly Unit[], error: unknown): Outcome[] | null {
+  const reply = replyOfError(error);
+  return reply instanceof OutageError ? units.map(() => reply) : null;
+}
+
+function setState(steps: readonly WaveStep[], state: Unit['state']): void {
+  for (const { units } of steps) for (const unit of units) unit.state = state;
+}
+
+function avoidWaves({ units }: WaveStep): void {
+  for (const unit of units) unit.avoidsWaves = true;
 }

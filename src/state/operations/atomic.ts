@@ -98,6 +98,12 @@ export function passesCheck(keys: KeyTable, operation: AtomicReader, slot: numbe
   return length === end - keyEnd && bytesEqual(bytes, keyEnd, keys.valueChunk(slot), keys.valueOffset(slot), length);
 }
 
+/** Returns whether an operation of an unfenced transaction would pass if it were applied to the current state. */
+export function passesNow(state: PartitionState, operation: AtomicReader, slot: number): boolean {
+  const needsLock = operation.kind === AtomicKind.putEphemeral || (slot >= 0 && state.keys.isEphemeral(slot));
+  return !needsLock && failureOf(state, operation, slot) === PASSED;
+}
+
 /** Returns the `AtomicFailure` with which the operation prevents the commit, or PASSED. */
 function failureOf(state: PartitionState, operation: AtomicReader, slot: number): number {
   const { keys } = state;

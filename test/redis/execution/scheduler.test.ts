@@ -1,6 +1,7 @@
 /** Drives schedulers and the real executor with random units and failures, and checks the rules X4 and X7 to X9. */
 import test from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
+import type { NodeContext } from '../../../src/node/context.ts';
 import type { Call, Effect } from '../../../src/redis/commands/command.ts';
 import { OutageError, replyOfError } from '../../../src/redis/errors.ts';
 import { Executor } from '../../../src/redis/execution/executor.ts';
@@ -8,7 +9,6 @@ import type { NativeKeys } from '../../../src/redis/execution/native-keys.ts';
 import { Scheduler } from '../../../src/redis/execution/scheduler.ts';
 import type { Transactions } from '../../../src/redis/execution/transactions.ts';
 import { type Outcome, Unit } from '../../../src/redis/execution/unit.ts';
-import type { Waves } from '../../../src/redis/execution/waves.ts';
 import type { ReplyError } from '../../../src/redis/reply.ts';
 import fc from '../../helpers/fast-check.ts';
 
@@ -45,8 +45,12 @@ class Model {
 
   constructor(isStrict: boolean) {
     const transactions = { run: (units: Unit[]) => this.#request(units) } as unknown as Transactions;
-    const waves = { start: () => false } as unknown as Waves;
-    const executor = new Executor({} as NativeKeys, transactions, waves, (error) => replyOfError(error) as ReplyError);
+    const executor = new Executor(
+      {} as NodeContext,
+      {} as NativeKeys,
+      transactions,
+      (error) => replyOfError(error) as ReplyError,
+    );
     this.#isStrict = isStrict;
     this.#schedulers = [0, 1].map(() => new Scheduler(executor, () => undefined));
     for (const scheduler of this.#schedulers) scheduler.trySetOrder(isStrict);

@@ -6,7 +6,7 @@
  * - A reader that goes backwards through the chain must not find a new key before an old one, unless the partitions
  *   have failed over separately or repeatedly, which can lose the write of the old one.
  *
- * The run also delays the commits of single partitions, and makes primaries reject single steps.
+ * Some writes of the chain are transactions whose check may fail, and are then repeated. The run also delays the commits of single partitions, and makes primaries reject single steps.
  */
 import type { Client } from '../../../src/client/client.ts';
 import { isUnavailable } from '../../../src/client/requests/error-classification.ts';
@@ -33,6 +33,8 @@ interface Call {
   start(client: Client): Promise<unknown>;
   /** Applies the call to the expected keys, and returns the result that the client must get. */
   apply(model: Model): unknown;
+  /** The call that replaces this one if it meets a conflict. */
+  readonly fallback?: Call;
 }
 
 /** A partition's oldest primary at the start of a round. */
@@ -55,6 +57,14 @@ function put(key: string, value: string): Call {
     start: (kv) => kv.put(key, value).then(ignore),
     apply: (model) => model.set(key, value) && null,
   };
+}
+
+/** Returns a put that is first tried as a transaction, which requires `checked` to have a value that it may have lost. */
+function putIfUnchanged(key: string, value: string, checked: string, model: Model): Call {
+  const expected = model.get(checked);
+  const check = expected === undefined ? { check: checked, revision: 0n } : { check: checked, value: expected };
+  const fallback = put(key, value);
+  return { ...fallback, name: 'atomic', start: (kv) => kv.atomic([check, { put: key, value }]).then(ignore), fallback };
 }
 
 function callsOn(key: string, value: string): Call[] {
@@ -111,18 +121,32 @@ export class WaveRun extends RunPart {
     return side;
   }
 
+  /** Makes the calls in as many waves as they need. */
   #send(side: SideClient, calls: readonly Call[], logsReads: boolean): Promise<unknown[]> {
     const { client } = side;
     const results: unknown[] = [];
-    return new Promise((resolve) =>
-      client.dispatcher.startWave({
-        calls: calls.map((call) => () => side.attempt('wave', call.start(client))),
+    const make = async (start: Promise<unknown>): Promise<{ value: unknown } | null> => {
+      const value = await side.attempt('wave', start);
+      return value instanceof KeyvalError && value.code === 'KV_CONFLICT' ? null : { value };
+    };
+    const { promise, resolve } = Promise.withResolvers<unknown[]>();
+    const startWave = (rest: readonly Call[]): void =>
+      void client.dispatcher.startWave<{ value: unknown }>({
+        calls: rest.map((call) => () => make(call.start(client))),
         timeoutMs: client.timeoutMs,
         logsReads,
-        isOutage,
-        onEnded: (result) => results.push(result) === calls.length && resolve(results),
-      }),
-    );
+        isOutage: ({ value }) => isOutage(value),
+        repeat: async (index, followsOutage) => ({
+          value: followsOutage
+            ? new KeyvalError('KV_NO_QUORUM', 'skipped')
+            : await side.attempt('wave', ((rest[index] as Call).fallback as Call).start(client)),
+        }),
+        onEnded: ({ value }) => results.push(value) === calls.length && resolve(results),
+        onWithdrawn: (index, wasNull) =>
+          startWave([(wasNull ? rest[index]?.fallback : rest[index]) as Call, ...rest.slice(index + 1)]),
+      });
+    startWave(calls);
+    return promise;
   }
 
   async #runRound(): Promise<void> {
@@ -130,7 +154,7 @@ export class WaveRun extends RunPart {
     this.#round += 1;
     if (this.#chain.length === 0 || !this.#hasCurrentKeys) this.#useNewKeys();
     const value = `${this.#round}`;
-    const calls = this.#chain.flatMap((key) => [put(key, value), ...this.#randomCalls(value)]);
+    const calls = this.#chain.flatMap((key) => [this.#putOfChain(key, value), ...this.#randomCalls(value)]);
     const origins = this.#origins();
     if (chance(random, 0.4)) this.#delayCommits();
     if (chance(random, 0.2)) this.#rejectNextWrite();
@@ -161,6 +185,16 @@ export class WaveRun extends RunPart {
     this.#chain = Array.from({ length: CHAIN_LENGTH }, (_, index) => newKey(`c${index}`));
     this.#others = ['a', 'b', 'large'].map(newKey);
     this.#model = new Map();
+  }
+
+  /** A transaction checks the chain's key, or one in the same partition that the wave may change before it. */
+  #putOfChain(key: string, value: string): Call {
+    const { random } = this.#writer;
+    const { names } = this.load;
+    const neighbours = [key, ...this.#others.slice(0, 2)].filter(
+      (one) => names.partitionOf(one) === names.partitionOf(key),
+    );
+    return chance(random, 0.6) ? put(key, value) : putIfUnchanged(key, value, pick(random, neighbours), this.#model);
   }
 
   #randomCalls(value: string): Call[] {
