@@ -55,7 +55,11 @@ const SHOWN_MAX = 16;
  * Logs the partitions that were lost or restarted empty since `before`. Data loss must never be silent (R9), so a loss
  * from before this node's restart is logged again, with the field `replayed`.
  */
-export function logLost({ log, control, ports }: NodeContext, clusterMap: ClusterMap, before: ClusterMap | null): void {
+export function logLost(
+  { log, control, ports, replicas }: NodeContext,
+  clusterMap: ClusterMap,
+  before: ClusterMap | null,
+): void {
   if (clusterMap.partitions === before?.partitions) return;
   const lost: number[] = [];
   const begun: number[] = [];
@@ -66,7 +70,9 @@ export function logLost({ log, control, ports }: NodeContext, clusterMap: Cluste
     const isLoaded = (clusterMap.store?.partitions[partition]?.source ?? null) !== null;
     if (entry.firstEpoch !== then.firstEpoch && !isLoaded) begun.push(partition);
   });
-  const isStored = clusterMap.store !== undefined || ports.store?.mayAdopt === true;
+  // A cluster that waits to adopt a store has never served, so the keys are all in that store.
+  const isAdopting = ports.store?.mayAdopt === true && replicas.every((replica) => replica?.core.isEmpty !== false);
+  const isStored = clusterMap.store !== undefined || isAdopting;
   const origin = { book: clusterMap.version, ...(control.isReplaying && { replayed: true }) };
   if (lost.length > 0 && !(isStored && control.isReplaying)) {
     const keepers = clusterMap.partitions[lost[0] as number]?.lost?.keepers ?? [];
