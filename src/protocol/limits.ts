@@ -87,7 +87,8 @@ export { KEEP_SUFFIX } from '../base/protected-keys.ts';
 /** The longest TTL of a key that the release of a Redis lock may add on a full node (Y7). */
 export const SIGNAL_TTL_MS_MAX = 60_000;
 
-/** The first version with waves, and the most requests and bytes in one (R32). */
+/** The first protocol version with waves (R32). */
 export const WAVE_VERSION = 10;
+/** The most requests and bytes in a wave. */
 export const WAVE_STEPS_MAX = 1024;
 export const WAVE_BYTES_MAX: number = 1024 * 1024;

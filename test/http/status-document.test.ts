@@ -150,6 +150,7 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
   ['healthy', 'file-limit-low', { facts: { lowFileLimit: { connections: 900, maxConnections: 10_000 } } }],
   ['healthy', 'redis-collection-large', { facts: { hasLargeCollection: true } }],
   ['healthy', 'redis-collection-nearly-full', { facts: { nearlyFullCollections: [{ bytes: 800_000 }] } }],
+  ['healthy', 'redis-order-slow', { facts: { isSlowedByRedisOrder: true } }],
   ['healthy', 'redis-rejections', { facts: { redisRejections: 2 } }],
   ['healthy', 'critical-zone', { summary: { criticalZones: ['east'] } }],
   ['critical', 'writes-rejected', { facts: { partitions: { total: 3, primary: 1, backup: 2, serving: 0 } } }],

@@ -68,7 +68,13 @@ test('every protocol limit is documented with its value', (t) => {
   const documented = Object.fromEntries(
     tableUnder('Limits').rows.map(([, limit = '', name = '']) => [unquoted(name), numberIn(limit)]),
   );
-  const elsewhere = ['PROTOCOL_VERSION', 'PROTOCOL_VERSION_OLDEST', 'FRAME_HEADER_BYTES', 'FRAME_LENGTH_MIN'];
+  const elsewhere = [
+    'PROTOCOL_VERSION',
+    'PROTOCOL_VERSION_OLDEST',
+    'WAVE_VERSION',
+    'FRAME_HEADER_BYTES',
+    'FRAME_LENGTH_MIN',
+  ];
   const known = Object.entries(limits).filter(
     ([name, value]) => typeof value === 'number' && !elsewhere.includes(name),
   );

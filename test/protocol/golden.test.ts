@@ -32,7 +32,7 @@ interface Golden {
 }
 
 const folder = new URL('./golden/', import.meta.url);
-const versions = ['v1', 'v2', 'v3', 'v4', 'v5', 'v6', 'v7', 'v9'] as const;
+const versions = ['v1', 'v2', 'v3', 'v4', 'v5', 'v6', 'v7', 'v9', 'v10'] as const;
 const manifest = versions.flatMap((version) => {
   const frames = JSON.parse(readFileSync(new URL(`${version}/manifest.json`, folder), 'utf8')) as Golden[];
   return frames.map((frame) => ({ ...frame, file: `${version}/${frame.file}`, what: `${frame.what} (${version})` }));

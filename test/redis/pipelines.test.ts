@@ -39,3 +39,26 @@ scenario('a SET with the word GET as its TTL fails alone in a block of plain SET
   const replies = await pipelined(redis, 'MULTI', 'SET a 1', 'SET b 2 EX get', 'EXEC');
   t.deepEqual(replies.at(-1), ['+OK', '-ERR value is not an integer or out of range']);
 });
+
+scenario('a pipeline of 1,000 SETs in a numbered database needs few commits', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.call('SELECT', 1);
+  await redis.pipeline(...Array.from({ length: 1000 }, (_, at) => ['SET', `k${at}`, 1]));
+  const entries = await Array.fromAsync(c.client.scan({ prefix: 'redis/{db1}/' }));
+  t.is(entries.length, 1000);
+  t.true(new Set(entries.map(({ revision }) => revision)).size <= 3);
+});
+
+scenario('in a large batch that is rejected, only the command at fault fails', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.call('SELECT', 1);
+  await using _ = await c.client.register('redis/{db1}/k700', 'ephemeral');
+  const replies = await redis.pipeline(...Array.from({ length: 1000 }, (_, at) => ['SET', `k${at}`, 1]));
+  t.deepEqual(
+    replies.flatMap((reply, at) => (reply === '+OK' ? [] : [at])),
+    [700],
+  );
+  const entries = await Array.fromAsync(c.client.scan({ prefix: 'redis/{db1}/' }));
+  t.is(entries.length, 1000);
+  t.true(new Set(entries.map(({ revision }) => revision)).size < 200, 'the other commands still share commits');
+});

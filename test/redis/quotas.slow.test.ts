@@ -161,7 +161,8 @@ for (const [database, prefix] of [
       await Promise.all([100, 1000, 8000, 8000, 100_000].map(flood));
       t.log(`the flood took ${Math.round(c.sim.world.nowMs - startMs)} ms`);
       t.deepEqual([...replies], ['+OK']);
-      await c.sleep(500);
+      // A small excess that only large keys hold is evicted at random, with a chance of about a tenth in each tick.
+      await c.sleep(10_000);
       t.true(highestUse(c, prefix) <= 0.9);
       t.true(quotaFacts(c, prefix).some(({ evictedKeys }) => evictedKeys > 0));
       t.is(await c.client.get('other'), 'v');

@@ -62,7 +62,7 @@ test('without options, a node is a single-node cluster on loopback with the defa
     data: './keyval-data/127.0.0.1-6234',
     isDefaultData: true,
     http: { hosts: [], origins: [], prefixDelete: 'path', ui: true },
-    redis: { crossSlot: 'reject', order: 'slot', allowsFlush: false },
+    redis: { crossSlot: 'reject', order: undefined, allowsFlush: false },
     tls: null,
     users: undefined,
     workerThreads: defaultWorkerThreads(),

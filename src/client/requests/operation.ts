@@ -23,7 +23,6 @@ import type { Key } from '../input/key-buffer.ts';
 import type { LockProgress } from '../input/lock-options.ts';
 import type { KeyUse } from '../order/key-lists.ts';
 import { NO_SEQUENCE } from './session.ts';
-import type { Wave } from './wave.ts';
 
 /** Resolves the caller's promise with the result of a request. */
 export type Settle = (result: unknown) => void;
@@ -51,6 +50,16 @@ export interface Ordering {
   readonly overtakes: ReadonlySet<number> | null;
   /** Returns the monotonic time to which the deadline is extended while the request waits. */
   waitsUntilMs(): number;
+}
+
+/** Decides when the steps of a wave are sent (R32). */
+export interface WaveOrder {
+  /** Returns the steps that an attempt of `step` may carry. It returns none if it has parked or failed `step`. */
+  take(step: Operation): Operation[];
+  /** Records that a step from `take` is about to be sent. */
+  onTakenAlong(step: Operation): void;
+  /** Returns true if the reply to a read without a log entry must be discarded, because an earlier read may be newer. */
+  isEarly(read: Operation): boolean;
 }
 
 export class Operation {
@@ -103,7 +112,7 @@ export class Operation {
   /** True for a read that neither waits for the client's other operations on its key nor delays them (R29). */
   isUnordered = false;
   /** The wave to which the request belongs (R32), and its index there. */
-  wave: Wave | null = null;
+  wave: WaveOrder | null = null;
   waveIndex = 0;
 
   // The remaining fields track the request across attempts.

@@ -23,7 +23,7 @@ import type { Availability } from './availability.ts';
 import type { RequestParts } from './dispatcher.ts';
 import type { Endings } from './endings.ts';
 import { uploadValue } from './large-values.ts';
-import type { Operation, ValueSource } from './operation.ts';
+import type { Operation, ValueSource, WaveOrder } from './operation.ts';
 import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
 import { type Attachment, type FirstWrite, NO_SEQUENCE, type Session } from './session.ts';
@@ -153,7 +153,7 @@ export class Sender {
   }
 
   /** Parks, fails or sends a step with those after it. Returns false if it must be sent as an ordinary request. */
-  #attemptInWave(step: Operation, wave: Wave): boolean {
+  #attemptInWave(step: Operation, wave: WaveOrder): boolean {
     const steps = wave.take(step);
     if (steps.length === 0) return true;
     const link = steps.length > 1 ? this.#linkIfReady(step) : null;

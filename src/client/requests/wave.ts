@@ -7,7 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import { GETK } from '../../protocol/opcode.ts';
 import { hasLogEntry } from '../order/pipelining.ts';
 import type { RequestParts } from './dispatcher.ts';
-import type { Operation } from './operation.ts';
+import type { Operation, WaveOrder } from './operation.ts';
 import { NO_SEQUENCE } from './session.ts';
 
 export const SKIPPED_TEXT =
@@ -36,7 +36,7 @@ export interface WaveCalls<T> extends WaveOptions {
   onWithdrawn(index: number, wasNull: boolean): void;
 }
 
-export class Wave {
+export class Wave implements WaveOrder {
   readonly #parts: RequestParts;
   readonly #options: WaveOptions;
   /** The request of each call, or null for a call that has none. */
@@ -95,7 +95,6 @@ export class Wave {
     return true;
   }
 
-  /** Returns the steps that an attempt of `step` may carry. It returns none if it has parked or failed `step`. */
   take(step: Operation): Operation[] {
     const { waiting, endings } = this.#parts;
     if (step.waveIndex !== this.#head && this.#state !== 'withdrawn') this.#park(step);
@@ -129,13 +128,11 @@ export class Wave {
     }
   }
 
-  /** Records that a step is about to be sent with the head. */
   onTakenAlong(step: Operation): void {
     this.#sentUntil = step.waveIndex + 1;
     step.deadlineMs = (this.#steps[this.#head] as Operation).deadlineMs;
   }
 
-  /** Returns true if the reply to a read without a log entry must be discarded, because an earlier read may be newer. */
   isEarly({ waveIndex, isLogged }: Operation): boolean {
     if (isLogged) return false;
     if (waveIndex >= this.#sentUntil) return true;

@@ -193,3 +193,54 @@ scenario(
     t.true((await Promise.all(reads)).every((read) => read === value));
   },
 );
+
+scenario(
+  'S11: a write that changes nothing waits only if one of its own keys is unsettled',
+  { stores: THROUGH },
+  async (t, c) => {
+    const { client } = c;
+    const bucket = (name: string) => client.rateLimiter(name, { algorithm: 'token-bucket', limit: 1, windowMs: 1e6 });
+    const futile = (key: string): Promise<unknown>[] => [
+      client.cas(key, 0n, 'other').then(({ ok }) => ok),
+      c.sim
+        .addClient()
+        .client.atomic([
+          { check: key, revision: 0n },
+          { put: 'never', value: '1' },
+        ])
+        .catch(({ code }) => code),
+      client.delete(`gone/${key}`),
+      bucket(key)
+        .consume('id')
+        .then(({ allowed }) => allowed),
+    ];
+    const change = (key: string): Promise<unknown> =>
+      Promise.all([client.put(key, '1'), client.delete(`gone/${key}`), bucket(key).consume('id')]);
+    for (const key of ['quiet', 'changed']) await client.put(`gone/${key}`, '0');
+    await change('quiet');
+    const mend = c.suffer('stalled');
+    const changed = change('changed');
+    t.true(await c.waits(changed));
+    t.deepEqual(await Promise.all(futile('quiet')), [false, 'KV_CONFLICT', false, false]);
+    const held = futile('changed');
+    t.true(await c.waits(Promise.race(held)));
+    mend();
+    t.deepEqual(await Promise.all(held), [false, 'KV_CONFLICT', false, false]);
+  },
+);
+
+scenario(
+  'S5: a backup serves a read of a settled write without waiting for a tick',
+  { stores: THROUGH },
+  async (t, c) => {
+    const startMs = c.sim.world.nowMs;
+    for (let round = 0; round < 30; round += 1) await c.client.put('k', `${round}`);
+    const putMs = (c.sim.world.nowMs - startMs) / 30;
+    for (let round = 0; round < 30; round += 1) {
+      await c.client.put('k', `${round}`);
+      const readAtMs = c.sim.world.nowMs;
+      await c.client.get('k', { reads: 'stale' });
+      t.true(c.sim.world.nowMs - readAtMs < Math.min(putMs, 10), `${c.sim.world.nowMs - readAtMs} ms of virtual time`);
+    }
+  },
+);

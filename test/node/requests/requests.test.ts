@@ -201,6 +201,32 @@ test('a nested or truncated batch fails with KV_BAD_REQUEST, and none of its req
   }
 });
 
+test("a wave is rejected unless a gateway sends it, because its steps skip a user's checks", async (t) => {
+  const own = await RawClient.login(node.address);
+  t.teardown(() => own.destroy());
+  own.send('WAVE', 7, bodies.frame('GETK', 8, bodies.getk('k')));
+  const first = await own.next();
+  t.deepEqual([first.messageId, codeIn(first)], [7, 'KV_FORBIDDEN']);
+});
+
+test('a malformed wave fails with KV_BAD_REQUEST, and none of its steps runs', async (t) => {
+  const get = bodies.frame('GETK', 8, bodies.getk('k'));
+  const own = await RawClient.login(node.address, { name: 'test (Redis)' });
+  t.teardown(() => own.destroy());
+  const tails = [bodies.frame('PING', 9), bodies.frame('PUTK', 9), get.subarray(0, -1), bodies.frame('GETK', 9)];
+  for (const body of [
+    Buffer.alloc(0),
+    Buffer.concat(Array(1025).fill(get)),
+    ...tails.map((tail) => Buffer.concat([get, tail])),
+  ]) {
+    own.send('WAVE', 7, body);
+    const first = await own.next();
+    t.deepEqual([first.messageId, codeIn(first)], [7, 'KV_BAD_REQUEST']);
+  }
+  own.send('WAVE', 7, get);
+  t.like(await own.next(), { messageId: 8, opcode: 'GOTK' });
+});
+
 test('a paged scan returns every key of a partition exactly once', async (t) => {
   const keys = Array.from({ length: 50 }, (_, index) => `scan:{same}:${index}`);
   for (const key of keys) await session.write('PUTK', { key, payload: key.toUpperCase() });

@@ -52,6 +52,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   STGE: request.upload,
   LOAD: bulk.load,
   BTCH: request.batch,
+  WAVE: request.batch,
   PING: anything,
   STAT: nothing,
   TABL: login.table,

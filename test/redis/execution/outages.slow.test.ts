@@ -30,8 +30,8 @@ async function partialOutage(c: StoredCluster, settings: Partial<RedisSettings> 
   return { redis, data, lock, other, heal };
 }
 
-scenario('a pipelined DEL waits for a stalled SET in another slot, and a second SET does not', SPREAD, async (t, c) => {
-  const { redis, data, lock, other, heal } = await partialOutage(c);
+scenario('with slot order, a DEL waits for a stalled SET in another slot, but a SET does not', SPREAD, async (t, c) => {
+  const { redis, data, lock, other, heal } = await partialOutage(c, { order: 'slot' });
   const replies = pipelined(redis, `SET ${data} new`, `DEL ${lock}`, `SET ${other} new`);
   await c.sleep(1000);
   t.deepEqual([await c.client.get(lock), await c.client.get(other)], ['me', 'new']);
@@ -40,7 +40,7 @@ scenario('a pipelined DEL waits for a stalled SET in another slot, and a second 
 });
 
 scenario('no kind of release runs if the write that was pipelined before it fails', SPREAD, async (t, c) => {
-  const { redis, data, lock, other } = await partialOutage(c, { crossSlot: 'split' });
+  const { redis, data, lock, other } = await partialOutage(c, { crossSlot: 'split', order: 'slot' });
   const write = `SET ${data} new`;
   for (const lines of [
     [write, `DEL ${lock}`],
@@ -57,7 +57,7 @@ scenario('no kind of release runs if the write that was pipelined before it fail
 });
 
 scenario('a removal or push follows an earlier write, and a DEL follows either', SPREAD, async (t, c) => {
-  const { redis, data, lock } = await partialOutage(c);
+  const { redis, data, lock } = await partialOutage(c, { order: 'slot' });
   const releases = ['ZREM # a', 'ZINCRBY # -1 a', 'SPOP #', 'LPUSH # a', 'RPOPLPUSH # #', 'SUNIONSTORE # #'];
   for (const release of releases)
     for (const lines of [
@@ -75,15 +75,20 @@ scenario('with strict order, every command waits for a stalled one and fails wit
   t.is(await redis.call('GET', other), 'old');
 });
 
-scenario('a release fails with an earlier write even if the connection had not read it yet', SPREAD, async (t, c) => {
-  const { redis, data, lock } = await partialOutage(c);
-  const filler = Array.from({ length: 2500 }, () => ['ECHO', 'x'.repeat(100)]);
-  const replies = codesOf(await redis.pipeline(['SET', data, 'new'], ...filler, ['DEL', lock]));
-  t.deepEqual([replies[0], replies.at(-1)], ['-AMBIGUOUS', '-CLUSTERDOWN']);
-  t.is(await c.client.get(lock), 'me');
-  await c.sleep(100);
-  t.is(await redis.call('DEL', lock), 1);
-});
+for (const order of ['strict', 'slot'] as const)
+  scenario(
+    `with ${order} order, a release fails with an earlier write even if it had not been read yet`,
+    SPREAD,
+    async (t, c) => {
+      const { redis, data, lock } = await partialOutage(c, { order });
+      const filler = Array.from({ length: 2500 }, () => ['ECHO', 'x'.repeat(100)]);
+      const replies = codesOf(await redis.pipeline(['SET', data, 'new'], ...filler, ['DEL', lock]));
+      t.deepEqual([replies[0], replies.at(-1)], ['-AMBIGUOUS', '-CLUSTERDOWN']);
+      t.is(await c.client.get(lock), 'me');
+      await c.sleep(100);
+      t.is(await redis.call('DEL', lock), 1);
+    },
+  );
 
 scenario('a connection that its client keeps full recovers from an outage', SPREAD, async (t, c) => {
   const { redis, data, other, heal } = await partialOutage(c);
