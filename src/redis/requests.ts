@@ -314,10 +314,11 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
 
 function crossSlotError(first: string, other: string, couldBeSplit: boolean): RestrictionError {
   const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
-  const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
+  const splitting = couldBeSplit ? ', give up atomicity with --redis-cross-slot split,' : '';
+  // A long reply to EXEC loses its middle (X23), so the best advice is last.
   const isOneDatabase = databasePrefixOf(first) === databasePrefixOf(other);
   const problem = isOneDatabase
-    ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
+    ? `have different hash tags; give them the same {tag}${splitting} or use database 1 (redis://HOST:PORT/1), where any keys work together`
     : 'are in different databases; a command or MULTI block may watch and use the keys of only one database';
   return new RestrictionError(
     `CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`,

@@ -101,7 +101,7 @@ test('MSET and MULTI blocks across hash tags fail with CROSSSLOT, unless the nod
   const lines = ['MSET x 1 y 2', 'MULTI', 'INCR x', 'DEL y z', 'EXEC'];
   const rejected = await pipelined(await connected(t), ...lines);
   for (const at of [0, 4])
-    t.regex(`${rejected[at]}`, /^-CROSSSLOT .*'x' and 'y'.*database 1.*--redis-cross-slot split/);
+    t.regex(`${rejected[at]}`, /^-CROSSSLOT .*'x' and 'y'.*--redis-cross-slot split.*use database 1/);
   const client = await redisClient(t, (await readyNode(t, { redisCrossSlot: 'split' })).address);
   t.deepEqual((await pipelined(client, ...lines))[4], [2, 1]);
   t.regex(`${(await pipelined(client, 'WATCH x', 'MULTI', 'INCR y', 'EXEC'))[3]}`, /^-CROSSSLOT /);

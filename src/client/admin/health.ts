@@ -160,7 +160,7 @@ export function redisProblems(facts: UpNode): RedisProblem[] {
     problems.push({
       code: 'redis-order-slow',
       text: `${endpoint} has delayed many Redis commands in the last hour, to keep each connection's order across hash tags in database 0`,
-      fix: 'use a numbered database, which starts empty, or more connections; if only the commands that share a hash tag need their order, start the nodes with --redis-order slot',
+      fix: 'if the primaries are spread, run `keyval cluster settings primaries=together`; otherwise move the application to a numbered database, or start the nodes with --redis-order slot if only the commands that share a hash tag need their order',
     });
   if (hasLargeCollection)
     problems.push({

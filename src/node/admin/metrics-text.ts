@@ -209,7 +209,7 @@ function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogi
   );
   out.counter(
     'keyval_redis_delayed_commands_total',
-    'Redis commands that waited long for earlier commands with other hash tags.',
+    'Redis commands that waited for at least 16 successive requests with other hash tags.',
     redis.delayedCommands,
   );
   out.counter('keyval_redis_errors_total', 'Error replies to Redis clients, by their first word.', [
