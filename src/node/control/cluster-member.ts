@@ -205,6 +205,8 @@ export class ClusterMember {
   #append(command: Command): void {
     // Even a rejected upgrade entry would stop the nodes of earlier releases, and prevent a rollback (H19).
     if (command.kind === 'upgrade' && !this.#willApply(command)) return;
+    // It would also stop a removed node of the earlier release, whose vote may still be needed.
+    if (command.kind === 'upgrade' && !this.isTooOld && this.#hasRemovedNode) return;
     if (command.kind !== 'upgrade' && this.isTooOld) return;
     const bytes = encodeCommand(command);
     // An entry that cannot be decoded would stop every member, and again after each restart.
@@ -218,6 +220,13 @@ export class ClusterMember {
   #willApply(command: Command): boolean {
     const clusterMap = this.clusterMap && mapAfter(this.clusterMap, this.unapplied);
     return clusterMap !== null && applyCommand(clusterMap, command).refused === null;
+  }
+
+  /** True if a node has been removed from the cluster map, or is about to be, but still receives the Raft log. */
+  get #hasRemovedNode(): boolean {
+    const clusterMap = this.clusterMap && mapAfter(this.clusterMap, this.unapplied);
+    const { voters, learners } = this.configuration;
+    return [...voters, ...learners].some((id) => clusterMap?.removed.includes(id));
   }
 
   /**

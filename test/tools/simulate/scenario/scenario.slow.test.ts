@@ -97,6 +97,11 @@ for (const [seed, title, set] of [
   [100_040_690, 'R9: partitions that restart empty are replicated again on a network with a round trip of 360 ms'],
   [100_042_168, 'H15: the only node of a zone gets its partitions back although they nearly fill its memory'],
   [100_042_172, 'R19: a distant replica rejoins under steady writes'],
+  [
+    100_781_020,
+    'H19: an upgrade waits until a removed node of the earlier release no longer votes',
+    { waves: 'chains', partitions: '4', upgrade: 'rolling', 'stored-version': '7' },
+  ],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, drawsRun: true, set: { ...PLAIN_WORLD, ...set } })).breach, null);
