@@ -256,7 +256,7 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
     case op.GOTK:
       return operation.opcode === op.GETK && bytes >= codec.GOT_VALUE && isAsFreshAsRequested(operation, frame, bytes);
     case op.DONE:
-      if (isEarlyWrite(operation, frame)) return bytes >= codec.DONE_PAYLOAD;
+      if (isEarlyRequest(operation, frame)) return bytes >= codec.DONE_PAYLOAD;
       return (operation.row.reply === op.DONE || operation.isLogged) && bytes >= doneBytes(operation, frame);
     case op.COPY:
       return operation.isCached && isCopy(frame.buffer, frame.bodyStart, frame.bodyEnd);
@@ -283,7 +283,7 @@ function isAsFreshAsRequested(operation: Operation, frame: FrameDecoder, bytes: 
 }
 
 /** Returns true if a DONE reply reports that the request has overtaken one that it must follow (R29, R32). */
-export function isEarlyWrite({ flags, isLogged, wave }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
+export function isEarlyRequest({ flags, isLogged, wave }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
   return (
     (isLogged || wave !== null || (flags & WriteFlag.follows) !== 0) &&
     buffer[bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.early

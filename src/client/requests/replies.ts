@@ -156,7 +156,7 @@ export class Replies {
   }
 
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    if (decoders.isEarlyWrite(operation, frame)) return this.#onEarly(link, operation);
+    if (decoders.isEarlyRequest(operation, frame)) return this.#onEarly(link, operation);
     if (operation.isLogged) return this.#onDeclined(link, operation);
     try {
       this.#resolve(link, operation, decoders.readDone(frame, operation.shape));

@@ -10,8 +10,7 @@ import type { RequestParts } from './dispatcher.ts';
 import type { Operation, WaveOrder } from './operation.ts';
 import { NO_SEQUENCE } from './session.ts';
 
-export const SKIPPED_TEXT =
-  'the command did not run, because an earlier command on this connection that it had to follow failed';
+const UNSENT_TEXT = 'the request was not sent, because an earlier one that it had to follow has failed';
 
 export interface WaveOptions {
   /** The time that each step has once it may be sent. */
@@ -98,7 +97,7 @@ export class Wave implements WaveOrder {
   take(step: Operation): Operation[] {
     const { waiting, endings } = this.#parts;
     if (step.waveIndex !== this.#head && this.#state !== 'withdrawn') this.#park(step);
-    else if (this.#state !== 'running') endings.reject(step, new KeyvalError('KV_NO_QUORUM', SKIPPED_TEXT));
+    else if (this.#state !== 'running') endings.reject(step, new KeyvalError('KV_NO_QUORUM', UNSENT_TEXT));
     else {
       const taken = [step];
       for (let at = this.#head + 1; at < this.#steps.length && this.#mayShare(step); at += 1) {

@@ -50,7 +50,7 @@ import type { Turns } from '../turns/turns.ts';
 import { acceptsTicket, bindFirstWrite } from './first-writes.ts';
 import { handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
-import { Waves } from './waves.ts';
+import { WaveRequests } from './waves.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
 
 /**
@@ -70,7 +70,7 @@ export class RequestHandler implements FrameHandler {
   readonly #exports: ExportRequests;
   readonly #bulk: BulkRequests;
   readonly #operatorLocks: OperatorLockRequests;
-  readonly #waves: Waves;
+  readonly #waves: WaveRequests;
 
   constructor(host: Node) {
     const { context } = host;
@@ -82,7 +82,7 @@ export class RequestHandler implements FrameHandler {
     this.#exports = new ExportRequests(context, poolWork(context.ports.workers, context.ports.timers));
     this.#bulk = new BulkRequests(context, host.dataPlane.evictor);
     this.#operatorLocks = new OperatorLockRequests(context);
-    this.#waves = new Waves(host, ({ row, from, messageId, bytes, start, end }) =>
+    this.#waves = new WaveRequests(host, ({ row, from, messageId, bytes, start, end }) =>
       this.#dispatch(row, from, messageId, bytes, start, end),
     );
   }

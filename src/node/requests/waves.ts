@@ -37,7 +37,7 @@ interface Part {
   forecast: CommitForecast | null;
 }
 
-export class Waves {
+export class WaveRequests {
   readonly #node: Pick<Node, 'context' | 'dataPlane' | 'requestStats'>;
   readonly #dispatch: (step: Step) => void;
   /** The number of the latest wave with entries in several partitions. */

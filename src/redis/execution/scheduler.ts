@@ -3,7 +3,6 @@
  * connection has one lane. With `--redis-order slot`, each slot has its own, and the lanes run concurrently, except that
  * a possible release waits for the earlier writes of other kinds.
  */
-import { SKIPPED_TEXT } from '../../client/requests/wave.ts';
 import type { Effect } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
 import { isRelease, type Outcome, type Unit } from './unit.ts';
@@ -19,6 +18,8 @@ export interface Runner {
   enqueue(unit: Unit): void;
 }
 
+export const SKIPPED_TEXT =
+  'the command did not run, because an earlier command on this connection that it had to follow failed';
 /** A unit counts as delayed by the order if it has waited for this many rounds in other slots. */
 const DELAYING_ROUNDS = 16;
 
@@ -127,7 +128,7 @@ export class Scheduler {
       const { previous, next } = unit;
       if (previous === null && next !== null && this.#isStrict && this.#runner.startWave(unit)) return;
       const mustWait = previous !== null && !this.#mayOverlap(unit);
-      if (mustWait && (unit.isAlone || !isInBatches(previous) || previous.slot !== unit.slot)) return;
+      if (mustWait && !this.#mayJoinBatches(unit, previous)) return;
       let running: Promise<Outcome> | undefined;
       if (unit.isAlone) running = this.#runner.runAlone(unit);
       else if (previous === null && (next === null || next.slot !== unit.slot)) running = this.#runner.send(unit);
@@ -135,6 +136,15 @@ export class Scheduler {
       if (running === undefined) this.#runner.enqueue(unit);
       else void running.then(this.end.bind(this, unit));
     }
+  }
+
+  /** A write that follows only reads would not share their batch anyway, so it waits until it can start a wave. */
+  #mayJoinBatches(unit: Unit, previous: Unit): boolean {
+    if (unit.isAlone || !isInBatches(previous) || previous.slot !== unit.slot) return false;
+    if (!this.#isStrict || unit.effect === 'read' || !fitsWave(unit)) return true;
+    for (let other: Unit | null = previous; other !== null; other = other.previous)
+      if (other.effect !== 'read') return true;
+    return false;
   }
 
   /**

@@ -46,12 +46,8 @@ function bytesOf(units: readonly Unit[]): number {
  */
 function candidatesFrom(first: Unit, count: number): Unit[] {
   const units: Unit[] = [];
-  let hasKeyWrite = false;
   for (let unit: Unit | null = first; unit?.state === 'waiting' && fitsWave(unit); unit = unit.next) {
     if (units.length === count || (first.effect === 'read' && unit.effect !== 'read')) break;
-    // A subscriber must not learn of a write that is not stored yet.
-    if (unit.effect === 'publish' && hasKeyWrite) break;
-    hasKeyWrite ||= unit.effect !== 'read' && unit.effect !== 'publish';
     units.push(unit);
   }
   if (first.effect !== 'read') units.length = units.findLastIndex(({ effect }) => effect !== 'read') + 1;

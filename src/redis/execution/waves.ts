@@ -1,12 +1,11 @@
 /** Runs a connection's consecutive units in different slots as a wave, which keeps their order (X27). */
 import type { Client } from '../../client/client.ts';
-import { SKIPPED_TEXT } from '../../client/requests/wave.ts';
 import type { NodeContext } from '../../node/context.ts';
 import { WAVE_BYTES_MAX, WAVE_STEPS_MAX, WAVE_VERSION } from '../../protocol/limits.ts';
 import { withTimeout } from '../../waiting.ts';
 import { OutageError, replyOfError } from '../errors.ts';
 import type { NativeKeys } from './native-keys.ts';
-import type { Runner, Scheduler } from './scheduler.ts';
+import { type Runner, type Scheduler, SKIPPED_TEXT } from './scheduler.ts';
 import type { Transactions } from './transactions.ts';
 import type { Outcome, Unit } from './unit.ts';
 import { fitsWave, planWave, STEP_BYTES_MAX, type WaveStep } from './wave-plan.ts';
@@ -16,6 +15,8 @@ type StepCall = () => Promise<Outcome[] | null> | undefined;
 
 /** How long a wave waits for the keys of its transactions, so that a stalled one does not delay the steps before it. */
 const READ_AHEAD_MS_MAX = 600;
+/** The size of the commits and replies from which no further unit of a wave runs ahead. */
+const AHEAD_BYTES_MAX: number = WAVE_BYTES_MAX / 2;
 
 const inList = (outcome: Outcome): Outcome[] => [outcome];
 
@@ -56,16 +57,32 @@ export class Waves {
     setState(steps, 'running');
     this.#sizes.set(first.scheduler as Scheduler, Math.min(4 * size, WAVE_STEPS_MAX));
     const send = (calls: readonly StepCall[]): void => this.#send(client, steps, calls, logsReads);
-    if (isReadOnly || steps.every(({ keys }) => keys === null)) send(steps.map((step) => () => this.#call(step)));
+    if (isReadOnly || steps.every(({ keys }) => keys === null)) send(this.#callsOf(steps));
     else void this.#runAhead(steps).then(send);
     return true;
   }
 
-  /** Sends a native request, or reads the keys of units that write nothing, and then runs those. */
-  #call({ units, keys }: WaveStep): ReturnType<StepCall> {
-    if (keys === null) return this.#runner.send(units[0] as Unit)?.then(inList);
-    const read = this.#transactions.readAhead(units, keys);
-    return read.then(async (run) => (await run?.())?.outcomes ?? null).catch(outagesOrNull.bind(null, units));
+  /** Returns calls that each send a native request, or read the keys of units that write nothing and then run those. */
+  #callsOf(steps: readonly WaveStep[]): StepCall[] {
+    let bytes = 0;
+    let previous: Promise<unknown> = Promise.resolve();
+    // The steps run one after another, so that the limit applies before the next reply is built.
+    const read = async (units: readonly Unit[], keys: readonly string[]): Promise<Outcome[] | null> => {
+      const [run] = await Promise.all([this.#transactions.readAhead(units, keys), previous]);
+      const ran = bytes > AHEAD_BYTES_MAX ? null : await run?.();
+      bytes += ran?.bytes ?? Number.POSITIVE_INFINITY;
+      return ran?.outcomes ?? null;
+    };
+    return steps.map(({ units, keys }) => () => {
+      if (keys === null) return this.#sendNative(units);
+      const outcomes = read(units, keys).catch(outagesOrNull.bind(null, units));
+      previous = outcomes;
+      return outcomes;
+    });
+  }
+
+  #sendNative(units: readonly Unit[]): ReturnType<StepCall> {
+    return this.#runner.send(units[0] as Unit)?.then(inList);
   }
 
   /** Reads the keys of all transactions together, and runs them. Returns the calls of the leading steps that fit. */
@@ -79,9 +96,9 @@ export class Waves {
     let bytes = 0;
     for (const [at, step] of steps.entries()) {
       // A pause would let the earlier runs age.
-      if (bytes > WAVE_BYTES_MAX / 4 || (at > 0 && step.keys !== null && this.#transactions.isPausing)) break;
+      if (bytes > AHEAD_BYTES_MAX || (at > 0 && step.keys !== null && this.#transactions.isPausing)) break;
       const ran = step.keys === null ? null : await runs[at]?.();
-      if (step.keys === null) calls.push(() => this.#call(step));
+      if (step.keys === null) calls.push(() => this.#sendNative(step.units));
       else if (ran && ran.bytes <= STEP_BYTES_MAX)
         calls.push(() => ran.commit().catch(outagesOrNull.bind(null, step.units)));
       else {

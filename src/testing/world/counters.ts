@@ -107,7 +107,7 @@ export const happenings = {
   orderedBursts: 'bursts of calls whose order was checked',
   wavesChecked: 'waves whose results were checked',
   chainsRead: 'readings of a wave in flight that were checked',
-  splitWaves: 'writes of waves missing after split failovers',
+  splitWaves: 'waves during split or repeated failovers',
   bankCopiesChecked: 'stored copies checked for whole transactions',
   watchEvents: 'watch events delivered',
   watchStarts: 'watch resets: start',

@@ -1,8 +1,11 @@
 /** X27, R32, R33: the order of one connection's commands in database 0, on a simulated cluster. */
+import { mock } from 'node:test';
 import { Prng } from '../../../src/base/prng.ts';
 import { partitionOf } from '../../../src/gateway/local-reads.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import type { Connection } from '../../../src/redis/connection.ts';
+import { Run } from '../../../src/redis/execution/run.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { DEFAULT_STORE } from '../../../src/testing/store/machine-store.ts';
@@ -53,6 +56,14 @@ const PIPELINES: Readonly<Record<string, (key: string) => Argument[][]>> = {
     ['SET', key, 'v', 'EX', 100, 'NX'],
     ['GET', key],
     ['DEL', key],
+  ],
+  'GET and EXPIRE': (key) => [
+    ['GET', key],
+    ['EXPIRE', key, 100],
+  ],
+  'SET and PUBLISH': (key) => [
+    ['SET', key, 'v'],
+    ['PUBLISH', 'news', key],
   ],
   'INCR and EXPIRE': (key) => [
     ['INCR', key],
@@ -255,20 +266,18 @@ scenario(
 );
 
 scenario(
-  'the reads before a write are served while the store is stalled, and a message after it waits',
+  'the reads before a write are served while the store is stalled, and a read after it waits',
   SETUP,
   async (t, c) => {
-    const gateway = new SimGateway(c);
-    const [redis, subscriber] = [await warmed(c, gateway), await gateway.connect()];
+    const redis = await warmed(c);
     await inTurn(redis, 'SET a 1', 'HSET h f 2');
-    await subscriber.call('SUBSCRIBE', 'news');
     const mend = c.suffer('stalled');
-    redis.send(['GET', 'a'], ['HGET', 'h', 'f'], ['SET', 'b', 1], ['SET', 'c', 1], ['PUBLISH', 'news', 'stored']);
+    redis.send(['GET', 'a'], ['HGET', 'h', 'f'], ['SET', 'b', 1], ['SET', 'c', 1], ['GET', 'b']);
     t.deepEqual([await redis.next(), await redis.next()], ['1', '2']);
-    const message = subscriber.next();
-    t.true(await c.waits(message));
+    const rest = [redis.next(), redis.next(), redis.next()];
+    t.true(await c.waits(Promise.race(rest)));
     mend();
-    t.deepEqual(await message, ['message', 'news', 'stored']);
+    t.deepEqual(await Promise.all(rest), ['+OK', '+OK', '1']);
   },
 );
 
@@ -340,5 +349,52 @@ scenario(
     await c.until(() => nodeOf(seat).clusterMap?.settings.clusterVersion === 10);
     await c.sleep(20_000);
     t.false(await overtakes('second'));
+  },
+);
+
+scenario('a subscriber that receives a message finds the key that was pipelined before it', SETUP, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const [redis, subscriber] = [await warmed(c, gateway), await gateway.connect()];
+  const [data, channel] = [keyIn(c, 1), keyIn(c, 2)];
+  await subscriber.call('SUBSCRIBE', channel);
+  const resume = stall(c, 1);
+  const replies = pipelined(redis, `SET ${data} new`, `PUBLISH ${channel} ready`);
+  const read = subscriber.next().then(() => c.client.get(data));
+  t.true(await c.waits(read));
+  resume();
+  t.deepEqual([await read, await replies], ['new', ['+OK', 1]]);
+});
+
+scenario('scripts with large replies do not all run ahead of their turn', SETUP, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const redis = await warmed(c, gateway);
+  const script = "return string.rep('x', 400000)";
+  await redis.call('EVAL_RO', script, 1, 'k');
+  const connection = [...gateway.gateway.connections][0] as Connection;
+  const runs = mock.method(Run.prototype, 'execute');
+  t.teardown(() => runs.mock.restore());
+  const runsAtReply: number[] = [];
+  const complete = connection.completeReply.bind(connection);
+  connection.completeReply = (...args) => {
+    runsAtReply.push(runs.mock.callCount());
+    complete(...args);
+  };
+  const replies = await redis.pipeline(...range(30).map((at) => ['EVAL_RO', script, 1, `k${at}`]));
+  t.deepEqual(new Set(replies.map((reply) => `${reply}`.length)), new Set([400_000]));
+  t.true(Math.max(...runsAtReply.map((count, at) => count - at)) <= 3, `${runsAtReply}`);
+});
+
+scenario(
+  'if a failover loses only an earlier step of a wave, every step still takes effect once',
+  SETUP,
+  async (t, c) => {
+    const redis = await warmed(c);
+    const [lost, retained] = [keyIn(c, 1), keyIn(c, 2)];
+    for (const seat of c.backups) Object.assign(nodeOf(seat).context.backups[1] ?? {}, { record: () => false });
+    const replies = pipelined(redis, `INCR ${lost}`, `HINCRBY ${retained} f 1`, `INCR ${lost}`);
+    while ((await c.client.get(retained)) === null) await c.sleep(1);
+    c.kill([c.primary]);
+    t.deepEqual(await replies, [1, 1, 2]);
+    t.deepEqual(await inTurn(redis, `GET ${lost}`, `HGET ${retained} f`), ['2', '1']);
   },
 );

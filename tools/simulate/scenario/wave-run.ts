@@ -170,6 +170,8 @@ export class WaveRun extends RunPart {
       const result = results[calls.findIndex((call) => call.key === key)];
       return !(result instanceof KeyvalError && result.outcome === 'not-done');
     };
+    const last = this.#chain.at(-1) as string;
+    if (this.#chain.some((key) => this.#mayHaveLost(key, last, origins))) this.counters.count('splitWaves');
     for (const reading of readings) this.#checkChain(reading, isDone, origins);
     this.#checkResults(calls, results);
   }
@@ -230,8 +232,8 @@ export class WaveRun extends RunPart {
     for (const [index, key] of this.#chain.slice(0, this.#chain.indexOf(later)).entries()) {
       const value = values[index];
       if (value === `${this.#round}` || value instanceof KeyvalError || !isDone(key)) continue;
-      if (this.#mayHaveLost(key, later, origins)) this.counters.count('splitWaves');
-      else this.world.fail('R33: wave order', `round ${this.#round} has set ${later}, but ${key} is still ${value}`);
+      if (this.#mayHaveLost(key, later, origins)) continue;
+      this.world.fail('R33: wave order', `round ${this.#round} has set ${later}, but ${key} is still ${value}`);
     }
     this.counters.count('chainsRead');
   }
