@@ -139,7 +139,7 @@ for (const [form, write] of [
 test.serial(
   'an import fails with KV_RESTARTED if the cluster restarts, and cannot be resumed afterwards',
   async (t) => {
-    const options = { listen: '127.0.0.1:26851', logLevel: 'silent', partitions: 4 } as const;
+    const options = { listen: '127.0.0.1:26851', data: folderFor(t), logLevel: 'silent', partitions: 4 } as const;
     const first = await startNode(options);
     await first.ready();
     const file = join(folderFor(t), 'rows.ndjson');
