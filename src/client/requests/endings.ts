@@ -70,7 +70,7 @@ export class Endings {
     const reported = isFromCaller || isHandledByCaller(operation, reason) ? reason : toPublicError(reason);
     const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reported;
     if (error.outcome === 'unknown' && this.#session.ordersAmbiguousWrites)
-      this.#attachmentOf(operation)?.holdWritesBehind(operation.sequence);
+      this.attachmentOf(operation)?.holdWritesBehind(operation.sequence);
     if (error === reported && !isFromCaller && !operation.unknown) this.#countFailure(operation, error);
     this.forget(operation);
     if (operation.done) return;
@@ -93,7 +93,7 @@ export class Endings {
    * the next write look like an old one (R22). A cancellation is logged, and advances the session's window on the node.
    */
   #countFailure(failed: Operation, { outcome, code }: KeyvalError): void {
-    const attachment = this.#attachmentOf(failed);
+    const attachment = this.attachmentOf(failed);
     if (attachment === null || failed.done || outcome === 'unknown' || code === 'KV_CLOSED') return;
     attachment.failures += 1;
     if (attachment.failures < FAILURES_PER_CANCEL) return;
@@ -139,16 +139,11 @@ export class Endings {
     }
     operation.unlisten?.();
     operation.unlisten = null;
-    this.returnSequence(operation);
-  }
-
-  /** Lets the session's window pass a request's sequence number. */
-  returnSequence(operation: Operation): void {
-    this.#attachmentOf(operation)?.acknowledge(operation.sequence);
+    this.attachmentOf(operation)?.acknowledge(operation.sequence);
   }
 
   /** Returns the current attachment if the request holds one of its sequence numbers. */
-  #attachmentOf(operation: Operation): Attachment | null {
+  attachmentOf(operation: Operation): Attachment | null {
     if (operation.sequence === NO_SEQUENCE || operation.queued) return null;
     const attachment = this.#session.at(operation.partition);
     return attachment.is(operation.attachEpoch, operation.attachOperation) ? attachment : null;

@@ -149,7 +149,7 @@ export class Wave implements WaveOrder {
     waiting.add(step);
     if (mayBeInLog(step)) return;
     step.deadlineMs = Number.POSITIVE_INFINITY;
-    endings.returnSequence(step);
+    endings.attachmentOf(step)?.acknowledge(step.sequence);
     step.sequence = NO_SEQUENCE;
   }
 }

@@ -53,7 +53,8 @@ export class PartitionReads {
   ): boolean {
     if (!this.#partition.serving) return this.#partition.rejectAsUnavailable(to, messageId);
     if (confirmed) return true;
-    if (this.#partition.waves.isTrailing && !this.#hasTrailed.has(bytes))
+    const { waves } = this.#partition;
+    if (!waves.isEmpty && waves.isTrailing && !this.#hasTrailed.has(bytes))
       return this.#awaitWaves(to, messageId, opcode, this.#copy(bytes, start, end));
     const strict = this.isStrict(bytes[start + codec.READ_FLAGS] as number);
     if (!strict && this.#host.leasedReplies.may(this.#partition.lease, to)) return true;

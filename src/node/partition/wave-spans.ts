@@ -18,6 +18,8 @@ interface Span {
 }
 
 export class WaveSpans {
+  /** True if there are no spans. Every get and commit tests it, so it is a field. */
+  isEmpty = true;
   readonly #progress: WaveProgress;
   /** The spans that are not entirely committed, oldest first. The limit of the log's backlog bounds their number. */
   readonly #spans: Span[] = [];
@@ -26,13 +28,9 @@ export class WaveSpans {
     this.#progress = progress;
   }
 
-  get isEmpty(): boolean {
-    return this.#spans.length === 0;
-  }
-
   /** True if a wave has taken effect whose entries this partition has not committed yet. */
   get isTrailing(): boolean {
-    return this.#spans.length > 0 && (this.#spans[0] as Span).wave <= this.#progress.effective;
+    return !this.isEmpty && (this.#spans[0] as Span).wave <= this.#progress.effective;
   }
 
   /** The log position of the last entry that a read must wait for while the partition `isTrailing`. */
@@ -43,6 +41,7 @@ export class WaveSpans {
   /** Records a wave's span. A partition without followers has already committed it. */
   add(span: Span, commit: number): void {
     this.#spans.push(span);
+    this.isEmpty = false;
     this.onCommitted(commit);
   }
 
@@ -53,5 +52,6 @@ export class WaveSpans {
       if (span.end > commit) return;
       this.#spans.shift();
     }
+    this.isEmpty = true;
   }
 }
