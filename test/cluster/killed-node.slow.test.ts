@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import type { ClusterStatus } from '../../src/index.ts';
 import type { ProcessCluster } from '../../tools/cluster/cluster.ts';
-import { until } from '../../tools/until.ts';
+import { poll } from '../../tools/until.ts';
 import { getk } from '../helpers/bodies.ts';
 import { servingCluster, untilLogged } from '../helpers/process-cluster.ts';
 import { describe, RawClient } from '../helpers/raw-client.ts';
@@ -78,9 +78,9 @@ test.serial(
       refusal,
       /^KV_NO_QUORUM .*partition \d is lost because all of its in-sync replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
     );
-    // Until the client has reconnected, the call would fail with KV_UNREACHABLE.
-    await until(async () => (await kv.status()).nodes.every(({ state }) => state === 'up'));
-    await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
+    // A call fails with KV_UNREACHABLE until the client has reconnected, and whenever all nodes stall at its deadline.
+    const put = () => kv.put('key', 'other', { timeoutMs: 1000 }).catch(({ code }) => code);
+    t.is(await poll(put, (outcome) => outcome !== 'KV_UNREACHABLE'), 'KV_NO_QUORUM');
     t.deepEqual(cluster.logged('cluster founded'), []);
     t.deepEqual(cluster.logged('lost partitions begin anew, empty'), []);
   },
