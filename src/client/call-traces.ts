@@ -43,7 +43,7 @@ interface Call {
 const CLIENT: Kind = [
   '',
   `get getEntry getMany put set delete deleteMany getAndDelete cas incr expire touch digest locate deletePrefix clear
-   publish subscribe mirror lock tryLock withLock register lead oncePer cached schedule distribute getEntryUnordered
+   publish subscribe mirror lock tryLock register lead oncePer cached schedule distribute getEntryUnordered
    rollback`,
   'batch atomic transaction load ping status connections close drain',
 ];

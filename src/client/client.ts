@@ -48,12 +48,12 @@ import {
   type LockOptions,
   lockTable,
   missingBodyError,
+  type TryLockOptions,
   tryLockTable,
-  withLockTable,
 } from './input/lock-options.ts';
 import * as tables from './input/option-tables.ts';
 import type { ClientSettings } from './input/options.ts';
-import type { Read, Reader } from './input/read-types.ts';
+import type { Decoder, Read, Reader } from './input/read-types.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -70,7 +70,7 @@ import {
 } from './input/request-options.ts';
 import { Body as Context } from './locks/flows.ts';
 import type { Lock } from './locks/lock.ts';
-import { LockCall, type LockForm } from './locks/lock-call.ts';
+import { LockCall } from './locks/lock-call.ts';
 import type { LockGroup } from './locks/lock-group.ts';
 import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from './locks/registration.ts';
 import { CachedEntry } from './namespaces/cached-entry.ts';
@@ -895,6 +895,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   lock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T> & InPlaceOfOptions): Promise<T>;
   /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
   lock<T>(keys: readonly Key[], options: LockOptions | undefined, body: Body<LockGroup<V>, T>): Promise<T>;
+  // The compiler explains why a call does not match the last overload of its length, so that one accepts any keys.
+  /** Runs `body` with one lock or a group of locks, depending on whether `wanted` is a key or a list of keys. */
+  lock<T>(wanted: Key | readonly Key[], options: LockOptions | undefined, body: Body<Acquired<V>, T>): Promise<T>;
   /**
    * Acquires the lock on a key and returns it. If the lock is busy, the request waits in a FIFO queue, by default
    * without a time limit. The client renews the lock's lease until you release the lock.
@@ -931,29 +934,53 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     options: LockOptions | Body<never, unknown> = NO_OPTIONS,
     body?: unknown,
   ): Promise<unknown> {
-    if (typeof options === 'function' || body !== undefined) return this.#runLocked('callback', wanted, options, body);
+    if (typeof options === 'function' || body !== undefined) return this.#runLocked(wanted, options, body);
     try {
       if (options !== NO_OPTIONS) validateOptions(lockTable, options);
       if (Context.current === null && options.within === undefined) return this.#core.take(wanted, options, null);
-      return new LockCall(this.#core, 'handle', wanted, options).acquire();
+      return new LockCall(this.#core, false, wanted, options).acquire();
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  #runLocked<T>(form: LockForm, wanted: Key | readonly Key[], second: unknown, third: unknown): Promise<T> {
+  #runLocked<T>(wanted: Key | readonly Key[], second: unknown, third: unknown): Promise<T> {
     const hasOptions = typeof second !== 'function' || third !== undefined;
-    const options = hasOptions && second !== undefined ? (second as LockOptions) : NO_OPTIONS;
+    const options = hasOptions ? (second as LockOptions) : NO_OPTIONS;
     const body = hasOptions ? third : second;
     try {
-      if (typeof body !== 'function') throw missingBodyError(form === 'withLock' ? form : 'lock', second, third);
-      if (options !== NO_OPTIONS) validateOptions(form === 'withLock' ? withLockTable : lockTable, options);
-      return new LockCall(this.#core, form, wanted, options).run(body as Body<never, T>);
+      if (typeof body !== 'function') throw missingBodyError('lock', second, third);
+      if (options !== NO_OPTIONS) validateOptions(lockTable, options);
+      return new LockCall(this.#core, true, wanted, options).run(body as Body<never, T>);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
+  /**
+   * Runs `body` while holding the lock on a key, unless the lock is busy. Returns the result of `body`, or null if it
+   * did not run.
+   * @throws KeyvalError KV_LOCK_LOST if the lock was lost before `body` finished; the errors of a call without `body`.
+   *   An error thrown by `body` is rethrown.
+   * @example
+   * ```ts
+   * const revision = await kv.tryLock('sitemap', (lock) => lock.put('<urlset/>')); // a fenced write
+   * if (revision === null) console.log('another process is building the sitemap');
+   * ```
+   */
+  tryLock<T>(key: Key, body: Body<Lock<V>, T> & InPlaceOfOptions): Promise<T | null>;
+  /** Runs `body` while holding the lock on a key, which is acquired with the given options unless it is busy. */
+  tryLock<T>(key: Key, options: TryLockOptions | undefined, body: Body<Lock<V>, T>): Promise<T | null>;
+  /** Runs `body` while holding the locks on several keys, unless any of them is busy. */
+  tryLock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T> & InPlaceOfOptions): Promise<T | null>;
+  /** Runs `body` while holding the locks on several keys, which are acquired with the given options unless one is busy. */
+  tryLock<T>(keys: readonly Key[], options: TryLockOptions | undefined, body: Body<LockGroup<V>, T>): Promise<T | null>;
+  /** Runs `body` with one lock or a group of locks, depending on whether `wanted` is a key or a list of keys. */
+  tryLock<T>(
+    wanted: Key | readonly Key[],
+    options: TryLockOptions | undefined,
+    body: Body<Acquired<V>, T>,
+  ): Promise<T | null>;
   /**
    * Acquires the lock on a key without waiting. Returns the lock, or null if the lock is busy.
    * @throws KeyvalError KV_NO_QUORUM if the cluster cannot grant locks, such as shortly after a restart of all nodes;
@@ -965,7 +992,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * await lock.put('started'); // a fenced write
    * ```
    */
-  async tryLock(key: Key, options?: Omit<LockOptions, 'waitMs'>): Promise<Lock<V> | null>;
+  tryLock(key: Key, options?: TryLockOptions): Promise<Lock<V> | null>;
   /**
    * Acquires the locks on several keys without waiting, either all or none. Returns null if any of the locks is busy.
    * @throws KeyvalError KV_USAGE if the list is empty or contains a key twice; otherwise the same errors as for a
@@ -977,38 +1004,26 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * for (const lock of group.locks) await lock.put('started'); // a fenced write
    * ```
    */
-  async tryLock(keys: readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<LockGroup<V> | null>;
-  async tryLock(
-    wanted: Key | readonly Key[],
-    options: Omit<LockOptions, 'waitMs'> = {},
-    extra?: unknown,
-  ): Promise<Lock<V> | LockGroup<V> | null> {
-    if (typeof options === 'function' || typeof extra === 'function')
-      throw usage('tryLock takes no callback; use lock(key, { waitMs: 0 }, callback) and handle KV_LOCK_BUSY');
-    validateOptions(tryLockTable, options);
+  tryLock(keys: readonly Key[], options?: TryLockOptions): Promise<LockGroup<V> | null>;
+  /** Acquires one lock or a group of locks, depending on whether the argument is a key or a list of keys. */
+  tryLock(wanted: Key | readonly Key[], options?: TryLockOptions): Promise<Lock<V> | LockGroup<V> | null>;
+  async tryLock(wanted: Key | readonly Key[], second?: unknown, third?: unknown): Promise<unknown> {
+    const [options, body] = typeof second === 'function' && third === undefined ? [{}, second] : [second, third];
+    if (body !== undefined && typeof body !== 'function') throw missingBodyError('tryLock', second, third);
+    validateOptions(tryLockTable, options as TryLockOptions);
+    const once = { ...(options as TryLockOptions), waitMs: 0 };
+    let hasStarted = false;
     try {
-      return await this.lock(wanted, { ...options, waitMs: 0 });
+      if (body === undefined) return await this.lock(wanted, once);
+      return await this.lock(wanted, once, (lock) => {
+        hasStarted = true;
+        return body(lock);
+      });
     } catch (error) {
-      if (error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY') return null;
+      // KV_LOCK_BUSY from the callback is about another lock.
+      if (!hasStarted && error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY') return null;
       throw error;
     }
-  }
-
-  /**
-   * Like `lock` with a callback, but any code in the async context of `body` re-enters the lock. Connection pools and
-   * queues can run an unrelated request in that context, which then holds the lock too.
-   * @throws KeyvalError KV_LOCK_LOST also if `body` read the lock's signal and `close` aborted it.
-   * @deprecated Use `lock` with the same arguments, and re-enter with the option `within`.
-   */
-  withLock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V>, T>): Promise<T>;
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T>): Promise<T>;
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V>, T>): Promise<T>;
-  withLock<T>(wanted: Key | readonly Key[], second: unknown, third?: unknown): Promise<T> {
-    return this.#runLocked('withLock', wanted, second, third);
   }
 
   /**
@@ -1097,8 +1112,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * ```
    */
   namespace<T = unknown>(prefix: Key, options: { readonly codec: 'json' | Codec<T> }): Namespace<T>;
-  /** Returns a view of the keys that start with `prefix`, with the client's codec. */
-  namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
+  /** Returns a view of the keys that start with `prefix`, with the given options. */
+  namespace<T = V>(prefix: Key, options: NamespaceOptions<T> | undefined): Namespace<Stated<T>>;
+  /** Returns a view of the keys that start with `prefix`, with the client's codec, which must be able to return `T`. */
+  namespace<T = V>(this: Decoder<V, T>, prefix: Key): Namespace<Stated<T>>;
   namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown> {
     return new Namespace(
       this.namespaceHost,
@@ -1601,9 +1618,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
  * @internal A view sends requests with other settings than its client's, such as another codec, in that client's session
  * and on its connections. Only the client emits events, takes locks and is closed.
  */
-export type ClientView<V> = Omit<Client<V>, keyof EventEmitter | 'lock' | 'tryLock' | 'withLock' | 'close' | 'drain'>;
+export type ClientView<V> = Omit<Client<V>, keyof EventEmitter | 'lock' | 'tryLock' | 'close' | 'drain'>;
 
 /** @internal The view of recipes and adapters, which has string values and fresh reads whatever the application chose. */
 export type TextView = ClientView<string>;
 
 type Body<L, T> = (lock: L) => Promise<T> | T;
+type Acquired<V> = Lock<V> | LockGroup<V>;

@@ -13,14 +13,14 @@ test.serial('the diagnostics tracing channel publishes each client call with its
   calls.start.bindStore(span, (call) => Object.assign(call as object, { parent: span.getStore()?.name }));
   calls.asyncEnd.subscribe((call) => ended.push(call));
   await using kv = await connect(address);
-  const revision = await kv.withLock('lock', () => kv.put('key', 'text'));
+  const revision = await kv.lock('lock', () => kv.put('key', 'text'));
   await t.throwsAsync(kv.incr('key'));
   const attributes = { 'db.system.name': 'keyval', 'db.namespace': 'keyval', 'db.operation.name': 'put' };
   t.like(ended.shift(), { name: 'connect' });
   t.is(ended.length, 3);
   t.like(ended, [
-    { name: 'put', key: 'key', result: revision, parent: 'withLock', attributes },
-    { name: 'withLock', key: 'lock', parent: undefined },
+    { name: 'put', key: 'key', result: revision, parent: 'lock', attributes },
+    { name: 'lock', key: 'lock', parent: undefined },
     { name: 'incr', error: { code: 'KV_NOT_INTEGER' } },
   ]);
 });
@@ -50,12 +50,12 @@ test.serial(
     tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
     await using kv = await connect(address);
     const view = kv.namespace('p/');
-    await view.withLock('lock', () => view.put('key', 'text'));
+    await view.lock('lock', () => view.put('key', 'text'));
     t.like(ended.shift(), { name: 'connect' });
     t.is(ended.length, 2);
     t.like(ended, [
       { name: 'put', key: 'p/key' },
-      { name: 'withLock', key: 'p/lock' },
+      { name: 'lock', key: 'p/lock' },
     ]);
   },
 );

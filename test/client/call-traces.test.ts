@@ -55,7 +55,7 @@ const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
     await lock.put('late');
   },
   async inSection(kv) {
-    await kv.withLock('section', () => kv.incr('text'));
+    await kv.lock('section', () => kv.incr('text'));
   },
   async inNamespace(kv) {
     await kv.namespace('te').atomic([{ incr: 'xt' }]);
@@ -124,7 +124,7 @@ test.serial('without traceCalls, a call that succeeds captures no stack trace', 
     Error.captureStackTrace = captureStackTrace;
   });
   await kv.put('a', '1');
-  await kv.withLock('b', () => kv.get('a'));
+  await kv.lock('b', () => kv.get('a'));
   t.is(taken, 0);
   t.false(Object.hasOwn(kv, 'get'));
 });

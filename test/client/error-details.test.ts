@@ -21,7 +21,7 @@ const LOCK_CALLS: Calls = {
   'lock with its own lease': (kv) => kv.lock('a', { ...WAIT, leaseMs: 7000 }, never),
   'lock of a group': (kv) => kv.lock(['a', 'b'], WAIT, never),
   tryLock: (kv) => kv.tryLock('a'),
-  withLock: (kv) => kv.withLock('a', WAIT, never),
+  'lock with a callback': (kv) => kv.lock('a', WAIT, never),
   withPermit: (kv) => kv.semaphore('a', 2).withPermit(WAIT, never),
 };
 const KEY_CALLS: Calls = {

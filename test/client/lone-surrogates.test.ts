@@ -9,7 +9,7 @@ test('every call rejects a key with a lone surrogate instead of treating it as U
   const { address } = await readyNode(t);
   await using kv = await connect(address);
   await kv.put(OTHER, 'kept');
-  await kv.withLock(OTHER, async ({ token }) => {
+  await kv.lock(OTHER, async ({ token }) => {
     const calls: Record<string, () => Promise<unknown>> = {
       get: () => kv.get(LONE),
       cachedGet: () => kv.get(LONE, { reads: 'cached' }),
@@ -23,7 +23,7 @@ test('every call rejects a key with a lone surrogate instead of treating it as U
       export: () => kv.export({ prefix: LONE })[Symbol.asyncIterator]().next(),
       lock: () => kv.lock(LONE, { waitMs: 0 }),
       lockSeveral: () => kv.lock([OTHER, LONE], { waitMs: 0 }),
-      withLock: () => kv.withLock(LONE, () => undefined),
+      'lock with a callback': () => kv.lock(LONE, () => undefined),
       locate: () => kv.locate(LONE),
       deleteMany: () => kv.deleteMany([LONE]),
       listLocks: () => kv.admin().locks({ prefix: LONE }),

@@ -26,7 +26,7 @@ test('a process exits once its calls have completed, even if the client is not c
     `const listener = () => {};
     kv.on('status', listener).off('status', listener);
     void kv.put('not awaited', 'stored all the same');
-    await kv.withLock('briefly', () => kv.put('done', 'yes'));
+    await kv.lock('briefly', () => kv.put('done', 'yes'));
     const lock = await kv.lock('other lease', { leaseMs: 60_000 });
     await lock.release();`,
   );

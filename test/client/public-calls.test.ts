@@ -76,7 +76,6 @@ const common: Parameters<typeof handles<Namespace>>[2] = {
   mirror: (kv, o, key) => kv.mirror(key, o),
   lock: (kv, o, key) => kv.lock([key, `${key}2`], o),
   tryLock: (kv, o, key) => kv.tryLock(key, o),
-  withLock: (kv, o, key) => kv.withLock(key, o, nothing),
   register: (kv, o, key) => kv.register(key, 'v', o),
   lead: (kv, o, key) => kv.lead(key, { value: 'v', ...signalOf(o) }, nothing),
   leaders: (kv, o, key) => first(kv.leaders(key, o)),

@@ -7,6 +7,7 @@ import {
   type Key,
   KeyvalError,
   type Lock,
+  type LockOptions,
   type RunningNode,
 } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
@@ -45,12 +46,13 @@ async function meet(
     go = resolve;
   });
   const ends = flows.map(async ([kv, first, second], index) =>
-    kv.withLock(first, async (lock) => {
+    kv.flow(async () => {
+      await using lock = await kv.lock(first);
       missing -= 1;
       if (missing === 0) go();
       await all;
       if (nodes.length > 0) await waiting(nodes, index);
-      return second(kv, lock);
+      return await second(kv, lock);
     }),
   );
   return Promise.all(ends.map((end) => end.catch((error: unknown) => error)));
@@ -63,10 +65,16 @@ async function waiting(nodes: readonly RunningNode[], count: number): Promise<vo
   await sleep(20); // Gives each wait a distinct age.
 }
 
+/** Acquires and releases a lock, and returns `result`. A call with a callback would retry after KV_DEADLOCK. */
+async function take<T>(kv: Client, key: Key, options: LockOptions, result: T): Promise<T> {
+  await using _lock = await kv.lock(key, options);
+  return result;
+}
+
 const takes =
   (key: string, waitMs = 20_000): Second =>
   (kv) =>
-    kv.withLock(key, { waitMs }, () => `has ${key}`);
+    take(kv, key, { waitMs }, `has ${key}`);
 
 function deadlockIn(t: ExecutionContext, error: unknown): KeyvalError {
   if (error instanceof KeyvalError && error.code === 'KV_DEADLOCK') return error;
@@ -119,8 +127,8 @@ test('a deadlock is detected even if the held and the requested lock have differ
   const [one, two] = [await client(t, node.address), await client(t, node.address)];
   const [first, second] = await meet(
     [
-      [one, 'a', (kv) => kv.withLock('b', { leaseMs: 5000 }, () => 'has b')],
-      [two, 'b', (kv) => kv.withLock('a', { leaseMs: 5000 }, () => 'has a')],
+      [one, 'a', (kv) => take(kv, 'b', { leaseMs: 5000 }, 'has b')],
+      [two, 'b', (kv) => take(kv, 'a', { leaseMs: 5000 }, 'has a')],
     ],
     [node],
   );
@@ -150,7 +158,7 @@ test('a deadlock is detected if it involves a read lock waiting to upgrade to a 
         await using lock = await kv.lock('shared', { mode: 'read' });
         secondReader.resolve();
         await waiting([node], 1);
-        await kv.withLock('third', { waitMs: 20_000 }, () => undefined);
+        await take(kv, 'third', { waitMs: 20_000 }, undefined);
         return lock.held;
       },
     ],
@@ -174,9 +182,9 @@ test('a deadlock is detected if it involves a reader queued behind a waiting wri
   const reader = await one.lock('k', { mode: 'read' });
   const [first, second, third] = await meet(
     [
-      [one, 'unused', () => one.withLock('x', { waitMs: 2000 }, () => 'has x')],
+      [one, 'unused', () => take(one, 'x', { waitMs: 2000 }, 'has x')],
       [two, 'z', takes('k', 3000)],
-      [three, 'x', (kv) => kv.withLock('k', { mode: 'read', waitMs: 20_000 }, () => 'reads k')],
+      [three, 'x', (kv) => take(kv, 'k', { mode: 'read', waitMs: 20_000 }, 'reads k')],
     ],
     [node],
   );
@@ -195,14 +203,14 @@ test('a deadlock is detected if it involves a reader queued behind a waiting wri
         await using _ = await kv.lock('k', { mode: 'read' });
         firstReader.resolve();
         await waiting([node], 2);
-        return await kv.withLock('x', { waitMs: 20_000 }, () => 'has x');
+        return await take(kv, 'x', { waitMs: 20_000 }, 'has x');
       },
     ],
-    [two, 'z', async (kv) => firstReader.promise.then(() => kv.withLock('k', { waitMs: 20_000 }, () => 'writes k'))],
+    [two, 'z', async (kv) => firstReader.promise.then(() => take(kv, 'k', { waitMs: 20_000 }, 'writes k'))],
     [
       three,
       'x',
-      async (kv) => waiting([node], 1).then(() => kv.withLock('k', { mode: 'read', waitMs: 20_000 }, () => 'reads k')),
+      async (kv) => waiting([node], 1).then(() => take(kv, 'k', { mode: 'read', waitMs: 20_000 }, 'reads k')),
     ],
   ]);
   t.is(again[1], 'writes k');
@@ -269,8 +277,8 @@ test('a deadlock error shows binary keys in printable form and truncates very lo
   const long = 'ü'.repeat(5000);
   const [first, second] = await meet(
     [
-      [one, long, (kv) => kv.withLock(key, { waitMs: 20_000 }, () => 'has it')],
-      [two, key, (kv) => kv.withLock(long, { waitMs: 20_000 }, () => undefined)],
+      [one, long, (kv) => take(kv, key, { waitMs: 20_000 }, 'has it')],
+      [two, key, (kv) => take(kv, long, { waitMs: 20_000 }, undefined)],
     ],
     [node],
   );

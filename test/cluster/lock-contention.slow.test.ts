@@ -67,7 +67,7 @@ test('L12: 10,000 waiters get a lock in FIFO order, while other keys can still b
   await first.release();
   let others = 0;
   while (order.length < waiters) {
-    await other.withLock('cold', (lock) => lock.put(`${others}`));
+    await other.lock('cold', (lock) => lock.put(`${others}`));
     others += 1;
   }
   await Promise.all(served);

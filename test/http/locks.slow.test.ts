@@ -139,6 +139,6 @@ test.serial(
 
 test.serial("a request from a lock's callback in the node's own process does not enter that lock", async (t) => {
   const { ask, client } = await lone(t);
-  t.like(await client.withLock('job', () => ask('POST /lock/job?wait=20')), BUSY);
+  t.like(await client.lock('job', () => ask('POST /lock/job?wait=20')), BUSY);
   t.like(await client.lock('job', () => ask('POST /lock/job?wait=20')), BUSY);
 });

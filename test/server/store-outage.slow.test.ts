@@ -25,7 +25,7 @@ test('in write-through mode, a key can be locked over HTTP while the store is do
   const headers = { 'lock-session': ((await taken.json()) as { session: string }).session };
   t.is(await kv.tryLock('job'), null);
   for (const method of ['PUT', 'DELETE']) t.is((await fetch(url, { method, headers })).status, 200);
-  await kv.withLock('job', (lock) => t.throws(() => lock.value, { code: 'KV_NO_QUORUM' }));
+  await kv.lock('job', (lock) => t.throws(() => lock.value, { code: 'KV_NO_QUORUM' }));
   t.is((await fetch(`http://${node.address}/kv/never-written`)).status, 404);
   await postgres.start();
 });

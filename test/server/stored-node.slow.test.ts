@@ -161,7 +161,7 @@ needs('postgres')(
 
       await postgres.stop('crash');
       await t.throwsAsync(kv.put('d', '4'), { code: 'KV_AMBIGUOUS', message: /not in the store/ });
-      t.is(await kv.withLock('lock', () => kv.get('a')), '1');
+      t.is(await kv.lock('lock', () => kv.get('a')), '1');
       t.true(storeOf(node).lagMs > 0);
       t.false(JSON.stringify(node.status()).includes(postgres.password));
       await postgres.start();

@@ -2,7 +2,7 @@ import test from 'ava';
 import { type SimulatedCluster, simulate } from '../../src/testing/index.ts';
 
 /** Two clients increment a counter with a get and a put, optionally under a lock. Throws if an update is lost. */
-async function countUnderLock(cluster: SimulatedCluster, withLock: boolean): Promise<void> {
+async function countUnderLock(cluster: SimulatedCluster, isLocked: boolean): Promise<void> {
   const work = async (): Promise<void> => {
     const client = await cluster.client({ timeoutMs: 20_000 });
     for (let step = 0; step < 10; step += 1) {
@@ -11,7 +11,7 @@ async function countUnderLock(cluster: SimulatedCluster, withLock: boolean): Pro
         await cluster.sleep(cluster.random() * 20);
         await client.put('sum', String(before + 1));
       };
-      await (withLock ? client.withLock('counter', raise) : raise());
+      await (isLocked ? client.lock('counter', raise) : raise());
     }
   };
   await Promise.all([work(), work()]);

@@ -94,10 +94,18 @@ export async function typedReads(json: Client<unknown>, text: Client): Promise<v
   // @ts-expect-error: this client's values are strings
   await text.get<number>('a');
   const counts = text.namespace<number>('n/', { codec: 'json' });
-  numbers.push(await counts.namespace('m/').get('a'), await counts.withLock('a', (lock) => lock.value));
+  numbers.push(await counts.namespace('m/').get('a'), await counts.lock('a', (lock) => lock.value));
   // @ts-expect-error: the values are numbers
   await counts.put('a', 'text');
   const bytes: Uint8Array | null = await json.namespace('b/', { codec: 'buffer' }).get('a');
+  // @ts-expect-error: the codec 'string' cannot return objects
+  text.namespace<{ name: string }>('c/');
+  // @ts-expect-error: a nested namespace has the same codec
+  text.namespace('c/').namespace<{ name: string }>('eu/');
+  // @ts-expect-error: the codec 'buffer' cannot return strings
+  json.namespace('b/', { codec: 'buffer' }).namespace<string>('t/');
+  numbers.push(await json.namespace<number>('n/').get('a'), await counts.tryLock('a', (lock) => lock.value));
+  void [text.namespace<'on' | 'off'>('flag/'), counts.namespace<boolean>('b/'), counts.namespace('r/', { schema: null })];
   const general: Client<unknown> = text;
   void [name, bytes, general];
 }
@@ -212,7 +220,7 @@ export async function program(kv: Client): Promise<void> {
   // @ts-expect-error: a write takes the schema's input
   await users.put('1', { name: 'Ada', age: 36 });
   // @ts-expect-error: a write through a lock takes the schema's input
-  await users.withLock('1', (lock) => lock.put({ name: 'Ada' }));
+  await users.lock('1', (lock) => lock.put({ name: 'Ada' }));
   // @ts-expect-error: a write in a transaction takes the schema's input
   await kv.transaction((tx) => tx.in(users).put('1', 'Ada'));
   const stated: Namespace<Date> = kv.namespace<Date>('date/', { codec: 'json', schema: z.coerce.date() });
@@ -247,6 +255,30 @@ test.serial(
     t.is(code.match(/\bas \S+|\bany\b|[\w)\]]!(?!=)|@ts-/g), null);
   },
 );
+
+test.serial('the compiler names a wrong option in every form of a lock call, and a missing codec', async (t) => {
+  const app = installed(t, files);
+  const calls = ['kv', "kv.namespace('a/')"].flatMap((view) =>
+    ['lock', 'tryLock'].flatMap((method) =>
+      ["'a'", "['a']"].flatMap((keys) =>
+        ['', ', () => 1'].map((body) => `${view}.${method}(${keys}, { ttl: 1 }${body});`),
+      ),
+    ),
+  );
+  const head = "import type { Client } from 'keyval';\ndeclare const kv: Client;";
+  writeFileSync(join(app, 'wrong.mts'), [head, ...calls, "kv.namespace<{ name: string }>('a/');"].join('\n'));
+  const compilerOptions = { strict: true, noEmit: true, module: 'nodenext', types: [] };
+  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['wrong.mts'] }));
+  const compiler = join(root, 'node_modules', compilers.new);
+  const { stdout } = await run(process.execPath, [compiler, '-p', app]).catch((error) => error);
+  const errors: string[] = stdout.trim().split(/\n(?=\S)/);
+  t.regex(errors.pop() ?? '', /AddTheOptionCodecJson/);
+  t.deepEqual(
+    errors.map((text) => text.includes("'ttl' does not exist")),
+    calls.map(() => true),
+    stdout,
+  );
+});
 
 test.serial('every name that the declarations export as a value exists at run time', async (t) => {
   const app = installed(t, files);

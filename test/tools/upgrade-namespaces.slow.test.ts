@@ -48,7 +48,7 @@ for (const [name, oldNodes] of [
       await Promise.all(IDS.flatMap((id) => [counts.put(id, 0), counts.put(id, 1)]));
       for (const id of IDS) {
         await counts.transaction(async (tx) => tx.put(id, ((await tx.get(id)) ?? 0) + 1));
-        await counts.withLock(id, (lock) => lock.put((lock.value ?? 0) + 1));
+        await counts.lock(id, (lock) => lock.put((lock.value ?? 0) + 1));
         t.is(await oldClient.get(`app/count/${id}`), '3');
       }
       t.deepEqual(await Array.fromAsync(counts.range({ to: 'id1' }), ({ key }) => key), ['id0']);

@@ -46,14 +46,16 @@ export function crowdKey(name: string | number): string {
 export function hold(client: Client, key: string, mode: 'read' | 'exclusive' = 'exclusive'): Promise<Holder> {
   return new Promise((resolve, reject) => {
     const wanted = Promise.withResolvers<string>();
-    const ended = client.withLock(key, { mode }, async () => {
+    // Calls in a lock's callback would retry after KV_DEADLOCK.
+    const ended = client.flow(async () => {
+      await using _held = await client.lock(key, { mode });
       resolve({
         waitFor: (other) => {
           wanted.resolve(other);
           return outcome;
         },
       });
-      await client.withLock(await wanted.promise, () => undefined);
+      await using _wanted = await client.lock(await wanted.promise);
     });
     const outcome = ended.then(
       () => null,

@@ -1,4 +1,4 @@
-/** Defines and validates the options of `lock`, `tryLock`, `withLock` and `convert`, and applies their defaults. */
+/** Defines and validates the options of `lock`, `tryLock` and `convert`, and applies their defaults. */
 
 import { LockMode } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
@@ -77,7 +77,7 @@ export interface ConvertOptions extends RequestOptions {
   readonly fetch?: boolean;
 }
 
-/** The options of `lock`, `tryLock` and `withLock`. */
+/** The options of `lock` and `tryLock`. */
 export interface LockOptions extends ConvertOptions {
   /** The lock mode. The default is `exclusive`. */
   readonly mode?: LockModeName;
@@ -118,11 +118,14 @@ export interface LockOptions extends ConvertOptions {
     | undefined;
 }
 
+/** The options of `tryLock`, which never waits. */
+export type TryLockOptions = Omit<LockOptions, 'waitMs'>;
+
 /**
  * Marks a callback that is passed in the position of the options. Every function has this type. It shares a property
  * with `LockOptions`, so that TypeScript accepts a stub of `lock` whose second parameter is only the options.
  */
-export type InPlaceOfOptions = { readonly waitMs?: never };
+export type InPlaceOfOptions = { readonly leaseMs?: never };
 
 const convertKinds: Kinds<ConvertOptions> = { ...requestKinds, waitMs: number, fetch: flag };
 /** The table accepts any `mode`, because `modeOf` validates it. */
@@ -139,8 +142,7 @@ const lockKinds: Kinds<LockOptions> = { ...takeKinds, ...convertKinds };
 const { waitMs: _, ...tryLockKinds } = lockKinds;
 
 export const lockTable: OptionTable<LockOptions> = new OptionTable('lock', lockKinds);
-export const withLockTable: OptionTable<LockOptions> = new OptionTable('withLock', lockKinds);
-export const tryLockTable: OptionTable<Omit<LockOptions, 'waitMs'>> = new OptionTable('tryLock', tryLockKinds);
+export const tryLockTable: OptionTable<TryLockOptions> = new OptionTable('tryLock', tryLockKinds);
 export const convertTable: OptionTable<ConvertOptions> = new OptionTable('convert', convertKinds);
 
 export interface WaitSettings {

@@ -96,8 +96,8 @@ export interface ConnectOptions<V = string> {
    */
   readonly releaseOnExit?: boolean | 'exit';
   /**
-   * Whether callbacks that re-enter the same exclusive lock always run one after another, which is recommended. By
-   * default, the next callback enters with a warning when the previous one has run for 3 seconds.
+   * Whether a nested lock call continues to wait, with a warning, when it has waited 3 seconds for the callback in whose
+   * async context it runs. By default, it fails with KV_DEADLOCK.
    */
   readonly strictTurns?: boolean;
   /**

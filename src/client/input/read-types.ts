@@ -37,3 +37,18 @@ export type Reader<V, T> = [
 interface TypeArgumentMustExtend<V> {
   readonly valueType: V;
 }
+
+/**
+ * The `this` of `namespace<T>(prefix)`. It rejects a `T` that the codec 'string' or 'buffer' cannot return. Any other
+ * `V` comes from a codec that can store other types too.
+ */
+export type Decoder<V, T> = [AddTheOptionCodecJson, Unchecked][unknown extends T
+  ? 1
+  : [T] extends [[V] extends [string] ? string | V : [V] extends [Uint8Array] ? Uint8Array | V : unknown]
+    ? 1
+    : 0];
+
+/** No client or namespace has this type. Its name appears in the compiler's error. */
+interface AddTheOptionCodecJson {
+  readonly codec: 'json';
+}

@@ -90,20 +90,18 @@ const NOTHING: Holding = { handleOf: () => null };
 
 /**
  * The async context of a lock's or flow's callback. Timers, listeners and unawaited promises that outlive the
- * callback still run in this context, but after it is disposed they belong to no flow and cannot re-enter its locks.
+ * callback still run in this context, but after it is disposed they belong to no flow.
  */
 export class Body implements Disposable {
   readonly slots: Slot[];
   /** False inside `lock(key, callback)`, where the context does not prove that a call waits for its own caller. */
   readonly isTrusted: boolean;
-  readonly #isReentrant: boolean;
   #parent: Body | null;
   #holding: Holding;
   #hasEnded = false;
 
-  constructor(parent: Body | null, holding: Holding, slots: Slot[] = [], isReentrant = true) {
-    this.isTrusted = isReentrant && (parent?.isTrusted ?? true);
-    this.#isReentrant = isReentrant;
+  constructor(parent: Body | null, holding: Holding, slots: Slot[] = []) {
+    this.isTrusted = holding === NOTHING;
     this.slots = slots;
     this.#parent = parent;
     this.#holding = holding;
@@ -115,17 +113,20 @@ export class Body implements Disposable {
     return body === undefined || body.#hasEnded ? null : body;
   }
 
-  /**
-   * Returns one client's locks on a key that this context and its enclosing contexts hold, innermost first. It stops at
-   * an ended context.
-   */
-  locksOn(name: string, flows: Flows, onlyReentrant = false): Lock<unknown>[] {
-    const locks: Lock<unknown>[] = [];
-    for (let body: Body | null = this; body !== null; body = body.#parent) {
-      const lock = onlyReentrant && !body.#isReentrant ? null : body.#holding.handleOf(name);
-      if (lock?.grant.flows === flows && lock.held) locks.push(lock);
+  /** Returns what this context and its enclosing contexts hold, innermost first. It stops at an ended context. */
+  holdings(): Holding[] {
+    const holdings: Holding[] = [];
+    for (let body: Body | null = this; body !== null; body = body.#parent) holdings.push(body.#holding);
+    return holdings;
+  }
+
+  /** Returns one client's innermost lock on a key among the holdings. */
+  lockOn(name: string, flows: Flows): HeldLock | undefined {
+    for (const holding of this.holdings()) {
+      const lock = holding.handleOf(name);
+      if (lock?.grant.flows === flows && lock.held) return lock.grant;
     }
-    return locks;
+    return undefined;
   }
 
   run<T>(body: () => T): T {
@@ -147,9 +148,7 @@ export class Body implements Disposable {
 export const contexts: AsyncLocalStorage<{ body: Body | undefined; call: RunningCall | undefined }> =
   new AsyncLocalStorage();
 
-/**
- * Runs background work outside the current lock callback, so that it neither re-enters nor deadlocks with its locks.
- */
+/** Runs background work outside the current lock callback, so that it does not deadlock with its locks. */
 export function runDetached<T>(work: () => T): T {
   return contexts.run({ body: undefined, call: contexts.getStore()?.call }, work);
 }
@@ -223,9 +222,9 @@ export class Flows {
   }
 
   /** Creates the context for a body that runs under the locks that the claimed flow has acquired. */
-  contextUnder(holding: Holding, turn: FlowClaim, isReentrant: boolean): Body {
+  contextUnder(holding: Holding, turn: FlowClaim): Body {
     turn.below = { owner: this, flow: turn.flow, isBusy: false };
-    return new Body(Body.current, holding, [turn.below], isReentrant);
+    return new Body(Body.current, holding, [turn.below]);
   }
 
   /** Runs `body` as a new flow that inherits no locks from the caller. */

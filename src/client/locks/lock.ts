@@ -5,9 +5,7 @@
 
 import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import type { Timers } from '../../base/ports.ts';
 import { captureStack, KeyvalError, usage, withKey } from '../../errors.ts';
-import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -134,9 +132,9 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   #content: Content | KeyvalError | null;
   /** For the handle of a callback that re-entered the lock, the enclosing handle and the end of its turn (L23). */
-  #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
-  /** Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
-  #lastTurn: Promise<true | undefined> | null = null;
+  #turn: { readonly parent: Lock<unknown>; end(): void } | null = null;
+  /** Resolves when the next callback may re-enter this handle. */
+  #lastTurn: Promise<void> | null = null;
   /**
    * Set if this handle has re-entered the lock. `outer` is the nearest enclosing handle that belongs to a callback, or
    * else the lock's first handle.
@@ -162,19 +160,13 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
 
   /**
    * @internal Waits for this handle's turn among those that re-enter `parent`. A turn lasts until its handle is
-   * released, but at most `limit.ms`. Without a limit, it also includes the turns that started inside it. Resolves with
-   * true unless the previous turn has reached the limit.
+   * released, and includes the turns that started inside it.
    */
-  awaitTurn(
-    parent: Lock<unknown>,
-    limit: { timers: Pick<Timers, 'after'>; ms: number } | null,
-  ): Promise<true | undefined> {
-    const previous = parent.#lastTurn ?? Promise.resolve(true as const);
-    const { promise: ended, resolve: end } = Promise.withResolvers<true>();
+  awaitTurn(parent: Lock<unknown>): Promise<void> {
+    const previous = parent.#lastTurn ?? Promise.resolve();
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>();
     this.#turn = { parent, end };
-    parent.#lastTurn = previous.then(() =>
-      limit === null ? ended.then(() => this.#lastTurn ?? true) : withTimeout(ended, limit),
-    );
+    parent.#lastTurn = previous.then(() => ended).then(() => this.#lastTurn ?? undefined);
     return previous;
   }
 
@@ -187,9 +179,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return inner;
   }
 
-  /**
-   * @internal The handle at which re-entries take strict turns: the innermost with a running turn, or else the first.
-   */
+  /** @internal The handle at which re-entries take turns: the innermost with a running turn, or else the first. */
   get turnOwner(): Lock<unknown> {
     let owner = this as Lock<unknown>;
     while (owner.#reentry !== null && (owner.#turn === null || owner.#released)) owner = owner.#reentry.outer;
@@ -558,7 +548,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #releaseHandle(options: ReleaseOptions<Input>): Promise<void> | undefined {
     const held = this.#held;
     this.#onRelease?.(true);
-    this.#turn?.end(true);
+    this.#turn?.end();
     this.#released = true;
     held.handles -= 1;
     if (held.limits?.delete(this)) this.host.scheduleLimit(held);
@@ -603,7 +593,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   /** Releases the lock at the end of an `await using` block. Does nothing if the lock was already released or lost. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#storing?.catch(() => undefined); // If a release that stores a value fails, the lock may still be held.
-    this.#turn?.end(true);
+    this.#turn?.end();
     const releasing = this.held ? this.#releaseHandle(NO_OPTIONS) : undefined;
     if (releasing !== undefined) await releasing;
   }

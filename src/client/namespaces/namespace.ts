@@ -9,9 +9,9 @@ import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts
 import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
-import type { InPlaceOfOptions, LockOptions } from '../input/lock-options.ts';
+import type { InPlaceOfOptions, LockOptions, TryLockOptions } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
-import type { Read, Reader } from '../input/read-types.ts';
+import type { Decoder, Read, Reader } from '../input/read-types.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -59,7 +59,7 @@ import type { Schema } from './schema.ts';
 import type { NamespaceOptions, Scope } from './scope.ts';
 
 type Body<L, T> = (lock: L) => Promise<T> | T;
-type Acquired = Lock<unknown> | LockGroup<unknown>;
+type Acquired<V = unknown, Input = V> = Lock<V, Input> | LockGroup<V, Input>;
 
 /**
  * A view of the keys with one prefix, as returned by `Client.namespace`. Its methods work like those of the client, but
@@ -105,16 +105,27 @@ export class Namespace<V = string, Input = V> {
     prefix: Key,
     options: Pick<NamespaceOptions, 'codec'> & { readonly schema: Schema<TInput, T> },
   ): Namespace<T, TInput>;
-  /** Returns a namespace inside this one, whose values are strings. It has no schema. */
-  namespace<T extends string = string>(prefix: Key, options: { readonly codec: 'string' }): Namespace<Stated<T>>;
-  /** Returns a namespace inside this one, whose values are bytes. It has no schema. */
-  namespace(prefix: Key, options: { readonly codec: 'buffer' }): Namespace<Uint8Array>;
-  /** Returns a namespace inside this one, whose values have the type `T`. It has no schema. */
-  namespace<T = unknown>(prefix: Key, options: { readonly codec: 'json' | Codec<T> }): Namespace<T>;
+  /** Returns a namespace inside this one, whose values are strings. It inherits the schema if the codec is the same. */
+  namespace<T extends string = string>(
+    prefix: Key,
+    options: { readonly codec: 'string'; readonly schema?: null },
+  ): Namespace<Stated<T>>;
+  /** Returns a namespace inside this one, whose values are bytes. It inherits the schema if the codec is the same. */
+  namespace(prefix: Key, options: { readonly codec: 'buffer'; readonly schema?: null }): Namespace<Uint8Array>;
+  /**
+   * Returns a namespace inside this one, whose values have the type `T`. It inherits the schema if the codec is the
+   * same, unless you pass `schema: null`.
+   */
+  namespace<T = unknown>(
+    prefix: Key,
+    options: { readonly codec: 'json' | Codec<T>; readonly schema?: null } | { readonly schema: null },
+  ): Namespace<T>;
   /** Returns a namespace inside this one, with the same codec and schema. */
   namespace(prefix: Key): Namespace<V, Input>;
-  /** Returns a namespace inside this one, whose values have the type `T`. */
-  namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
+  /** Returns a namespace inside this one, with the given options. */
+  namespace<T = V>(prefix: Key, options: NamespaceOptions<T> | undefined): Namespace<Stated<T>>;
+  /** Returns a namespace inside this one, with the same codec and schema, whose values have the type `T`. */
+  namespace<T = V>(this: Decoder<V, T>, prefix: Key): Namespace<Stated<T>>;
   namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown> {
     return new Namespace(this.#host, this.#scope.within(prefix, options));
   }
@@ -356,48 +367,58 @@ export class Namespace<V = string, Input = V> {
   lock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T> & InPlaceOfOptions): Promise<T>;
   /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
   lock<T>(keys: readonly Key[], options: LockOptions | undefined, body: Body<LockGroup<V, Input>, T>): Promise<T>;
+  /** Runs `body` with one lock or a group of locks, depending on whether `wanted` is a key or a list of keys. */
+  lock<T>(
+    wanted: Key | readonly Key[],
+    options: LockOptions | undefined,
+    body: Body<Acquired<V, Input>, T>,
+  ): Promise<T>;
   /** Acquires the lock on a key. It is the same lock as that of the full key, and can fence writes of any view. */
   lock(key: Key, options?: LockOptions): Promise<Lock<V, Input>>;
   /** Acquires the locks on several keys, either all or none. */
   lock(keys: readonly Key[], options?: LockOptions): Promise<LockGroup<V, Input>>;
-  async lock(
+  /** Acquires one lock or a group of locks, depending on whether the argument is a key or a list of keys. */
+  lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Acquired<V, Input>>;
+  lock(wanted: Key | readonly Key[], second?: unknown, third?: unknown): Promise<unknown> {
+    return this.#take('lock', wanted, [second, third]);
+  }
+
+  /** Runs `body` while holding the lock on a key, and returns its result. Returns null if the lock is busy. */
+  tryLock<T>(key: Key, body: Body<Lock<V, Input>, T> & InPlaceOfOptions): Promise<T | null>;
+  /** Runs `body` while holding the lock on a key, which is acquired with the given options unless it is busy. */
+  tryLock<T>(key: Key, options: TryLockOptions | undefined, body: Body<Lock<V, Input>, T>): Promise<T | null>;
+  /** Runs `body` while holding the locks on several keys, unless any of them is busy. */
+  tryLock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T> & InPlaceOfOptions): Promise<T | null>;
+  /** Runs `body` while holding the locks on several keys, which are acquired with the given options unless one is busy. */
+  tryLock<T>(
+    keys: readonly Key[],
+    options: TryLockOptions | undefined,
+    body: Body<LockGroup<V, Input>, T>,
+  ): Promise<T | null>;
+  /** Runs `body` with one lock or a group of locks, depending on whether `wanted` is a key or a list of keys. */
+  tryLock<T>(
     wanted: Key | readonly Key[],
-    options?: LockOptions | Body<never, unknown>,
-    body?: unknown,
-  ): Promise<unknown> {
-    if (typeof options === 'function' || body !== undefined) return this.#runLocked('lock', wanted, [options, body]);
-    const [full, adopt] = this.#prepareLocks(wanted);
-    return adopt(await this.#host.client.lock(full, options));
-  }
-
+    options: TryLockOptions | undefined,
+    body: Body<Acquired<V, Input>, T>,
+  ): Promise<T | null>;
   /** Acquires the lock on a key without waiting. Returns null if the lock is busy. */
-  tryLock(key: Key, options?: Omit<LockOptions, 'waitMs'>): Promise<Lock<V, Input> | null>;
+  tryLock(key: Key, options?: TryLockOptions): Promise<Lock<V, Input> | null>;
   /** Acquires the locks on several keys without waiting. Returns null if any of them is busy. */
-  tryLock(keys: readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<LockGroup<V, Input> | null>;
-  async tryLock(wanted: Key | readonly Key[], ...rest: [(LockOptions | undefined)?]): Promise<Acquired | null> {
-    const [full, adopt] = this.#prepareLocks(wanted);
-    const acquired = await this.#host.client.tryLock(full as Key, ...rest);
-    return acquired && adopt(acquired);
+  tryLock(keys: readonly Key[], options?: TryLockOptions): Promise<LockGroup<V, Input> | null>;
+  /** Acquires one lock or a group of locks, depending on whether the argument is a key or a list of keys. */
+  tryLock(wanted: Key | readonly Key[], options?: TryLockOptions): Promise<Acquired<V, Input> | null>;
+  tryLock(wanted: Key | readonly Key[], second?: unknown, third?: unknown): Promise<unknown> {
+    return this.#take('tryLock', wanted, [second, third]);
   }
 
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(key: Key, body: Body<Lock<V, Input>, T>): Promise<T>;
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V, Input>, T>): Promise<T>;
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T>): Promise<T>;
-  /** @deprecated Use `lock` with the same arguments. */
-  withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V, Input>, T>): Promise<T>;
-  async withLock<T>(wanted: Key | readonly Key[], ...rest: unknown[]): Promise<T> {
-    return this.#runLocked('withLock', wanted, rest);
-  }
-
-  #runLocked<T>(method: 'lock' | 'withLock', wanted: Key | readonly Key[], rest: unknown[]): Promise<T> {
+  async #take(method: 'lock' | 'tryLock', wanted: Key | readonly Key[], rest: unknown[]): Promise<unknown> {
+    const { client } = this.#host;
     const [full, adopt] = this.#prepareLocks(wanted);
-    const [second, third] = rest.map((given) =>
+    const scoped = rest.map((given) =>
       typeof given === 'function' ? async (acquired: Acquired) => given(await adopt(acquired)) : given,
     );
-    return Reflect.apply(this.#host.client[method], this.#host.client, [full, second, third]);
+    const result = await Reflect.apply(client[method], client, [full, ...scoped]);
+    return result === null || rest.some((given) => typeof given === 'function') ? result : adopt(result);
   }
 
   /** Returns the full keys of a lock request, and a function that gives its result this namespace's keys and values. */

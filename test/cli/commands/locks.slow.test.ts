@@ -168,7 +168,7 @@ test.serial('`locks graph` prints a deadlock cycle as text, JSON and Graphviz DO
   const stop = new AbortController();
   const flow = (first: string, second: string): Promise<unknown> =>
     client.flow(() =>
-      client.withLock(first, () => client.lock(second, { signal: stop.signal, waitMs: 30_000 }).catch(() => null)),
+      client.lock(first, () => client.lock(second, { signal: stop.signal, waitMs: 30_000 }).catch(() => null)),
     );
   const flows = [flow('left', 'right'), flow('right', 'left')];
   await Promise.all([untilWaiting('left'), untilWaiting('right')]);

@@ -159,7 +159,7 @@ scenario('P1: read-modify-write under a lock loses no update when the client-sid
   const count = async (client: Client, index: number): Promise<void> => {
     for (let round = 0; round < 20; round += 1) {
       await client.get('a');
-      await client.withLock('guard', { leaseMs: 10_000 - index }, async () => {
+      await client.lock('guard', { leaseMs: 10_000 - index }, async () => {
         await client.put('a', `${Number(await client.get('a')) + 1}`);
       });
     }

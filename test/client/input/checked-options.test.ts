@@ -59,7 +59,7 @@ const slips: readonly [string, (client: Untyped, options: object) => unknown, st
   ['lock', (client, options) => client.lock('k', options), 'wiatMs', 'waitMs'],
   ['lock', (client, options) => client.lock(['k', 'l'], options), 'lease', 'leaseMs'],
   ['tryLock', (client, options) => client.tryLock('k', options), 'delay', 'delayMs'],
-  ['withLock', (client, options) => client.withLock('k', options, () => 1), 'wait', 'waitMs'],
+  ['lock', (client, options) => client.lock('k', options, () => 1), 'wait', 'waitMs'],
 ];
 
 for (const [method, call, slip, meant] of slips) {
@@ -162,17 +162,15 @@ test('an invalid operation in batch() gets its own error and does not fail the v
   t.is(await refusal(() => kv.batch({ get: 'b' } as Untyped)), 'batch expects an array of operations, got an object');
 });
 
-test('the client methods that run a callback, withLock() and flow(), reject a callback that is missing or in the wrong argument position', async (t) => {
+test('the client methods that run a callback, lock() and flow(), reject a callback that is missing or in the wrong argument position', async (t) => {
   const client = kv as Untyped;
   t.is(await refusal(() => client.flow()), 'flow requires a function, got undefined');
-  const needed = 'withLock requires a function as its last argument';
-  t.is(await refusal(() => client.withLock('k')), needed);
-  t.is(await refusal(() => client.withLock('k', { mode: 'read' })), needed);
-  t.is(await refusal(() => client.withLock('k', Promise.resolve())), `${needed}, got a Promise`);
-  t.is(await refusal(() => client.withLock('k', {}, 'job')), `${needed}, got 'job'`);
-  const swapped = (): unknown => client.withLock('k', () => 1, { mode: 'read' });
-  t.is(await refusal(swapped), 'withLock expects the options before the callback: withLock(key, options, callback)');
-  t.is(await client.withLock('k', undefined, () => 1), 1);
+  const needed = 'lock requires a function as its last argument';
+  t.is(await refusal(() => client.lock('k', {}, Promise.resolve())), `${needed}, got a Promise`);
+  t.is(await refusal(() => client.lock('k', {}, 'job')), `${needed}, got 'job'`);
+  const swapped = (): unknown => client.lock('k', () => 1, { mode: 'read' });
+  t.is(await refusal(swapped), 'lock expects the options before the callback: lock(key, options, callback)');
+  t.is(await client.lock('k', undefined, () => 1), 1);
 });
 
 test('keys, prefixes and tokens of the wrong type are rejected with KV_USAGE', async (t) => {
@@ -183,7 +181,7 @@ test('keys, prefixes and tokens of the wrong type are rejected with KV_USAGE', a
     () => client.get(5),
     () => client.lock(5),
     () => client.lock([5]),
-    () => client.withLock('around', () => client.lock(5)),
+    () => client.lock('around', () => client.lock(5)),
     () => admin.lock(5),
     () => admin.breakLock(5),
     () => admin.breakLock(5, { token: 5n }),

@@ -60,7 +60,7 @@ const spanOf = ({ body }: Asked): number => body.readUIntBE(WRITE_SPAN, 6);
 test('lock() sends only a few retries while it waits for a restarted cluster to grant locks again', async (t) => {
   const node = await YoungNode.granting(45_300);
   const lock = node.world.client.lock('first', { waitMs: 60_000 });
-  const soon = node.world.client.withLock('second', async ({ held }) => held);
+  const soon = node.world.client.lock('second', async ({ held }) => held);
   await node.pass(45_000);
   t.true(node.locks.length <= 6, `${node.locks.length} requests`);
   await node.pass(1000);

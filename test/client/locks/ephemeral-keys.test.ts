@@ -117,7 +117,7 @@ test.serial('register() waits while another client has registered the key', asyn
   await first.close();
   await using _ = await second;
   t.is(await other.get('svc/b'), 'second');
-  await kv.withLock('svc/c', () => t.throwsAsync(kv.register('svc/c', '', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' }));
+  await kv.lock('svc/c', () => t.throwsAsync(kv.register('svc/c', '', { waitMs: 0 }), { code: 'KV_LOCK_BUSY' }));
 });
 
 test.serial('a failed register() call leaves no lock behind', async (t) => {

@@ -269,8 +269,8 @@ test('L6: when a lock was acquired reentrantly and its release fails, only the l
   const { world } = holder;
   await holder.release().then((asked) => world.end(A).done(asked, TOKEN + 1n));
   const told: string[] = [];
-  const running = world.client.withLock('handles', async (outer) => {
-    const inner = await world.client.lock('handles', { fetch: false });
+  const running = world.client.lock('handles', async (outer) => {
+    const inner = await world.client.lock('handles', { within: outer, fetch: false });
     outer.on('lost', ({ cause }) => told.push(`outer ${cause}`));
     inner.on('lost', ({ cause }) => told.push(`inner ${cause}`));
     await inner.release();

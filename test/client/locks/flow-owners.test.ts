@@ -17,11 +17,11 @@ function heldBy(flows: Flows, key: string): HeldLock {
   return new HeldLock({ flows, leaseHolds: () => true }, request, null, 7n, LockMode.exclusive);
 }
 
-/** Runs the body in a lock context, as `withLock` does. */
+/** Runs the body in a lock context, as `lock` does. */
 async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>): Promise<T> {
   const turn = flows.claim() ?? flows.begin();
   try {
-    using below = flows.contextUnder({ handleOf: () => null }, turn, true);
+    using below = flows.contextUnder({ handleOf: () => null }, turn);
     return await below.run(() => body(turn));
   } finally {
     turn.end();

@@ -42,8 +42,7 @@ scenario(
   async (t, c) => {
     const client = newClient(c);
     await client.put('key', 'value');
-    for (let index = 0; index < 300; index += 1)
-      await client.withLock('job', { leaseMs: 3000 + index }, () => undefined);
+    for (let index = 0; index < 300; index += 1) await client.lock('job', { leaseMs: 3000 + index }, () => undefined);
     t.deepEqual(
       [connections(c), sessions(c)],
       [8, 8],

@@ -11,10 +11,9 @@ const NOW = { waitMs: 0 };
 const nothing = (): void => undefined;
 const increment = (lock: Lock): Promise<bigint> => lock.put(String(Number(lock.value) + 1));
 
-/** Collects the client's warnings, apart from the one that a process gives only once. */
 function warningsOf(kv: Client): string[] {
   const warnings: string[] = [];
-  kv.on('warning', ({ message }) => message.includes('replace withLock') || warnings.push(message));
+  kv.on('warning', ({ message }) => warnings.push(message));
   return warnings;
 }
 
@@ -37,15 +36,15 @@ scenario(
 scenario('no call joins the grant of lock() through the async context', ONE, async (t, { client: kv }) => {
   const check = async (): Promise<void> => {
     await t.throwsAsync(kv.lock('a', NOW, nothing), BUSY);
-    await t.throwsAsync(kv.withLock(['a', 'b'], NOW, nothing), BUSY);
+    await t.throwsAsync(kv.lock(['a', 'b'], NOW, nothing), BUSY);
     t.is(await kv.tryLock('a'), null);
   };
   await kv.lock('a', check);
   await kv.namespace('').lock(['a'], check);
-  await kv.lock('a', (within) => kv.withLock('a', { within }, check));
+  await kv.lock('a', (within) => kv.lock('a', { within }, check));
 });
 
-scenario('neither lock() with a callback nor a recipe joins the grant of withLock', ONE, async (t, { client: kv }) => {
+scenario('no recipe shares a grant with the callback in whose context it runs', ONE, async (t, { client: kv }) => {
   const calls: ((callback: () => unknown) => Promise<unknown>)[] = [
     (callback) => kv.lock('a', NOW, callback),
     (callback) => kv.namespace('').lock(['a'], NOW, callback),
@@ -54,15 +53,13 @@ scenario('neither lock() with a callback nor a recipe joins the grant of withLoc
     (callback) => kv.oncePer('a', { ...NOW, periodMs: 86_400_000 }, callback),
   ];
   for (const call of calls) {
-    await kv.withLock('a', () => t.throwsAsync(call(nothing), BUSY));
-    await call(() =>
-      Promise.all([call(nothing), kv.withLock('a', NOW, nothing)].map((one) => t.throwsAsync(one, BUSY))),
-    );
+    await kv.lock('a', () => t.throwsAsync(call(nothing), BUSY));
+    await call(() => Promise.all([call(nothing), kv.lock('a', NOW, nothing)].map((one) => t.throwsAsync(one, BUSY))));
   }
-  await kv.withLock('a', () => t.throwsAsync(kv.register('a', '', NOW), BUSY));
+  await kv.lock('a', () => t.throwsAsync(kv.register('a', '', NOW), BUSY));
   const tryWebLock = (): Promise<unknown> => kv.locks.request('w', { ifAvailable: true }, (lock) => lock);
   t.is(await kv.locks.request('w', tryWebLock), null);
-  t.is(await kv.withLock(await kv.locks.request('w', (lock) => lock?.key as string), tryWebLock), null);
+  t.is(await kv.lock(await kv.locks.request('w', (lock) => lock?.key as string), tryWebLock), null);
 });
 
 scenario('within re-enters a lock from any context, and rejects a lock that does not fit', ONE, async (t, c) => {
@@ -93,9 +90,9 @@ scenario('a call that seems to wait for its own caller warns, and is not aborted
   };
   await Promise.all([
     kv.lock('a', () => hold(kv.lock('a', nothing))),
-    kv.lock('b', () => hold(kv.withLock('b', nothing))),
+    kv.lock(['b'], () => hold(kv.lock('b', nothing))),
     kv.lock('c', () => hold(kv.lock(['c', 'other']))),
-    kv.withLock('d', () => hold(kv.lock('d', nothing))),
+    kv.tryLock('d', () => hold(kv.lock('d', nothing))),
     kv.flow(async () => {
       await using _lock = await kv.lock('e');
       await hold(kv.lock('e', nothing));
@@ -139,33 +136,62 @@ scenario('sibling re-entries take turns at every depth, and each sees the previo
   const kv = c.client;
   const warnings = warningsOf(kv);
   const thrice = (call: () => Promise<unknown>): Promise<unknown> => Promise.all([call(), call(), call()]);
-  await kv.withLock('a', () => thrice(() => kv.withLock(['a'], () => thrice(() => kv.withLock('a', NOW, increment)))));
-  await kv.lock('a', (within) =>
-    thrice(() => kv.lock('a', { within }, () => thrice(() => kv.lock('a', { within }, increment)))),
+  await kv.lock('a', (outer) =>
+    thrice(() =>
+      kv.lock(['a'], { within: outer }, (within) => thrice(() => kv.lock('a', { within, ...NOW }, increment))),
+    ),
   );
-  t.is(await kv.get('a'), '18');
+  t.is(await kv.get('a'), '9');
   t.deepEqual(warnings, []);
 });
 
-scenario(
-  'a sibling enters with a warning after a long turn, while handles and readers do not wait',
-  ONE,
-  async (t, c) => {
-    const kv = c.client;
-    const warnings = warningsOf(kv);
-    for (const mode of ['read', 'exclusive'] as const) {
-      await kv.withLock('a', { mode }, async () => {
-        const { promise, resolve } = Promise.withResolvers<void>();
-        const first = kv.withLock('a', { mode }, () => promise);
-        t.true((await timed(c, async () => (await kv.lock('a', { mode })).release())).ms < 100);
-        const { ms } = await timed(c, () => kv.withLock('a', { mode }, () => resolve()));
-        t.is(Math.round(ms / 1000), mode === 'read' ? 0 : 3);
-        await first;
-      });
-    }
-    t.is(warnings.length, 1);
-  },
-);
+scenario('only exclusive callbacks take turns, while handles and readers do not wait', ONE, async (t, c) => {
+  const kv = c.client;
+  for (const mode of ['read', 'exclusive'] as const) {
+    await kv.lock('a', { mode }, async (within) => {
+      const first = kv.lock('a', { within, mode }, () => c.sleep(10_000));
+      t.true((await timed(c, async () => (await kv.lock('a', { within, mode })).release())).ms < 100);
+      const { ms } = await timed(c, () => kv.lock('a', { within, mode }, nothing));
+      t.is(Math.round(ms / 1000), mode === 'read' ? 0 : 10);
+      await first;
+    });
+  }
+});
+
+scenario('tryLock runs its callback under a free lock, and returns null for a busy one', ONE, async (t, c) => {
+  const numbers = c.client.namespace<number>('n/', { codec: 'json' });
+  await numbers.put('a', 7);
+  t.is(await numbers.tryLock('a', ({ value }) => value), 7);
+  t.deepEqual(await numbers.tryLock(['a', 'b'], { label: 'x' }, ({ locks }) => locks.map(({ key }) => key)), [
+    'a',
+    'b',
+  ]);
+  t.is(await c.client.tryLock('n/a', undefined, ({ value }) => value), '7');
+  await using within = await numbers.lock('a');
+  t.is(await numbers.tryLock('a', () => t.fail()), null);
+  t.is(await c.client.tryLock(['n/b', 'n/a'], () => t.fail()), null);
+  t.is(await numbers.tryLock('a', { within }, ({ token }) => token), within.token);
+});
+
+scenario('tryLock rethrows the errors of its callback, even KV_LOCK_BUSY, and releases the lock', ONE, async (t, c) => {
+  await using _busy = await c.client.lock('b');
+  for (const view of [c.client, c.client.namespace('')])
+    await t.throwsAsync(
+      view.tryLock('a', () => view.lock('b', NOW)),
+      BUSY,
+    );
+  t.true(await c.client.tryLock('a', ({ held }) => held));
+});
+
+scenario('tryLock rejects misplaced arguments without acquiring the lock', ONE, async (t, { client: kv }) => {
+  for (const view of [kv, kv.namespace('')]) {
+    const tryLock = (...rest: unknown[]): Promise<unknown> => Reflect.apply(view.tryLock, view, ['a', ...rest]);
+    await t.throwsAsync(tryLock(t.fail, {}), { message: /^tryLock expects the options before the callback/ });
+    await t.throwsAsync(tryLock({}, Promise.resolve()), { message: /^tryLock requires a function/ });
+    await t.throwsAsync(tryLock({ waitMs: 5 }, t.fail), { code: 'KV_USAGE', message: /waitMs/ });
+  }
+  t.not(await kv.tryLock('a'), null);
+});
 
 scenario('a sibling that is aborted or fails passes its turn on and does not retain the lock', ONE, async (t, c) => {
   const kv = c.client;

@@ -64,7 +64,7 @@ test('L11: groups that list the same keys in opposite orders do not deadlock', a
   let sections = 0;
   const loop = async (kv: Client, keys: readonly string[]): Promise<void> => {
     for (let round = 0; round < 25; round += 1) {
-      await kv.withLock(keys, async () => {
+      await kv.lock(keys, async () => {
         inside += 1;
         t.is(inside, 1);
         await new Promise((resolve) => setImmediate(resolve));
@@ -107,9 +107,10 @@ test('L11: when lock() is called with several keys and waitMs runs out at the se
 
 test('L11: a multi-key lock that includes an already held lock removes its abort listener on release', async (t) => {
   const kv = await client(t);
-  await kv.withLock('long', async ({ signal }) => {
-    await kv.withLock(['long', 'short'], () => undefined);
-    t.is(await kv.tryLock(['long', 'taken']).then((group) => group?.release()), undefined);
+  await kv.lock('long', async (within) => {
+    const { signal } = within;
+    await kv.lock(['long', 'short'], { within }, () => undefined);
+    t.is(await kv.tryLock(['long', 'taken'], { within }).then((group) => group?.release()), undefined);
     t.deepEqual(getEventListeners(signal, 'abort'), []);
   });
 });
@@ -132,9 +133,9 @@ test('L11: a lock group accepts binary keys', async (t) => {
 test('L11: a group of 200 locks handles a reentrant request and a check of its state without iterating over the locks', async (t) => {
   const kv = await client(t);
   const keys = Array.from({ length: 200 }, (_, index) => `seat${index}`);
-  await kv.withLock(keys, async (group) => {
+  await kv.lock(keys, async (group) => {
     const [first, second, ...others] = group.locks;
-    await kv.withLock('seat0', () => undefined); // This call builds the index.
+    await kv.lock('seat0', { within: group }, () => undefined); // This call builds the index.
     let visits = 0;
     for (const lock of others) {
       for (const name of ['held', 'signal', 'handleOf', 'assertHeld']) {
@@ -145,13 +146,13 @@ test('L11: a group of 200 locks handles a reentrant request and a check of its s
         Object.defineProperty(lock, name, { get });
       }
     }
-    t.is(await kv.withLock(Buffer.from('seat1'), ({ token }) => token), second?.token as bigint);
+    t.is(await kv.lock(Buffer.from('seat1'), { within: group }, ({ token }) => token), second?.token as bigint);
     group.assertHeld();
     t.deepEqual([group.held, group.signal.aborted, visits], [true, false, 0]);
     await others.at(-1)?.release();
     t.deepEqual([group.held, first?.held], [false, true]);
     t.throws(() => group.assertHeld(), { code: 'KV_NOT_HELD' });
-    await kv.withLock('seat199', ({ token }) =>
+    await kv.lock('seat199', ({ token }) =>
       t.true(token > (others.at(-1)?.token as bigint), 'the released lock is acquired with a new token'),
     );
   });

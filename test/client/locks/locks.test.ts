@@ -94,11 +94,11 @@ test.serial('closing a client frees its locks and cancels its waiting requests',
   await Promise.all([lock.release(), other.release()]);
 });
 
-test.serial('withLock releases the lock whether the callback returns or throws', async (t) => {
+test.serial('lock() releases the lock whether the callback returns or throws', async (t) => {
   const kv = await client(t);
-  t.is(await kv.withLock('body', async (lock) => (lock.held ? 'done' : 'not held')), 'done');
+  t.is(await kv.lock('body', async (lock) => (lock.held ? 'done' : 'not held')), 'done');
   await t.throwsAsync(
-    kv.withLock('body', { waitMs: 20_000 }, () => {
+    kv.lock('body', { waitMs: 20_000 }, () => {
       throw new RangeError('of the body');
     }),
     { instanceOf: RangeError },

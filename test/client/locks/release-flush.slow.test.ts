@@ -31,7 +31,7 @@ for (const hasTls of [false, true])
       t.deepEqual(batches, [20]);
       for (const lock of locks) await lock.release();
       t.deepEqual(batches, [20, 1, 1]);
-      await kv.withLock(['a', 'b'], () => undefined);
+      await kv.lock(['a', 'b'], () => undefined);
       t.deepEqual(batches, [20, 1, 1, 2]);
     },
   );

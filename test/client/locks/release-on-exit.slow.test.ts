@@ -42,7 +42,7 @@ class Program {
 
 async function isFree(t: ExecutionContext): Promise<boolean> {
   try {
-    await kv.withLock(t.title, { waitMs: 20_000 }, () => undefined);
+    await kv.lock(t.title, { waitMs: 20_000 }, () => undefined);
     return true;
   } catch {
     return false;

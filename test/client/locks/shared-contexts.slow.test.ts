@@ -47,8 +47,11 @@ function createHops(pool: pg.Pool): Hop[] {
   ];
 }
 
-/** Runs requests that each increment a random key under its lock. */
-async function runRequests(kv: Client, url: string, method: 'lock' | 'withLock', requests: number): Promise<Counts> {
+/**
+ * Runs requests that each increment a random key under its lock. With `trustsContext`, a request re-enters the lock of
+ * the callback in whose async context it runs.
+ */
+async function runRequests(kv: Client, url: string, trustsContext: boolean, requests: number): Promise<Counts> {
   // A connection retains the context in which it was opened, so the pool replaces them regularly.
   const pool = new pg.Pool({ connectionString: url, max: 4, maxUses: 1000 });
   const hops = createHops(pool);
@@ -68,25 +71,26 @@ async function runRequests(kv: Client, url: string, method: 'lock' | 'withLock',
     };
     return new Promise((resolve) =>
       before(() => {
-        if (running.has(key) && running.get(key) === context.getStore()) counts.exposed += 1;
-        resolve(method === 'lock' ? kv.lock(key, body) : kv.withLock(key, body));
+        const inherited = running.get(key) === context.getStore() ? running.get(key) : undefined;
+        if (inherited) counts.exposed += 1;
+        resolve(kv.lock(key, { within: trustsContext ? inherited : undefined }, body));
       }),
     );
   };
   let started = 0;
   const call = async (): Promise<void> => {
-    while (started++ < requests) await request(`${method}/${random.below(KEYS)}`, pickHop(), pickHop());
+    while (started++ < requests) await request(`lock/${random.below(KEYS)}`, pickHop(), pickHop());
   };
   await Promise.all(Array.from({ length: CALLERS }, call)).finally(() => pool.end());
   return counts;
 }
 
-needs('postgres')('no two callbacks of lock() overlap in 100,000 grants, whereas those of withLock do', async (t) => {
+needs('postgres')('no two callbacks of lock() overlap in 100,000 grants through pools and queues', async (t) => {
   t.timeout(300_000);
   await using postgres = await PostgresServer.create({ syncs: false });
   await using node = await readyNode(t, { partitions: 4 });
   await using kv = await node.client({ timeoutMs: 60_000, leaseMs: 60_000 });
-  const counts = await runRequests(kv, postgres.url(), 'lock', 100_000);
+  const counts = await runRequests(kv, postgres.url(), false, 100_000);
   t.like(counts, { grants: 100_000, overlaps: 0 });
   t.true(counts.exposed > 100);
   const entries = await Array.fromAsync(kv.scan({ prefix: 'lock/' }));
@@ -95,10 +99,7 @@ needs('postgres')('no two callbacks of lock() overlap in 100,000 grants, whereas
     100_000,
   );
 
-  const warnings: string[] = [];
-  kv.on('warning', ({ message }) => warnings.push(message));
-  const control = await runRequests(kv, postgres.url(), 'withLock', 5000);
+  const control = await runRequests(kv, postgres.url(), true, 5000);
   t.log({ seed: SEED, counts, control });
   t.true(control.overlaps > 0);
-  t.is(warnings.filter((message) => message.includes('replace withLock')).length, 1);
 });

@@ -153,9 +153,9 @@ test('L8: release({ value: undefined }) is rejected and leaves the lock held', a
   t.true(lock.held);
 });
 
-test('withLock succeeds if its callback releases the lock itself', async (t) => {
+test('lock() succeeds if its callback releases the lock itself', async (t) => {
   const { world } = await holder();
-  const inside = world.client.withLock('other', async (lock) => {
+  const inside = world.client.lock('other', async (lock) => {
     await lock.release({ value: '1' });
     return 'stored';
   });

@@ -119,8 +119,8 @@ scenario(
     await t.throwsAsync(jobs.delete('{1}', { fence: lock }), { code: 'KV_FENCED' });
 
     await kv.lead('{1}', { value: 'me' }, (fence) => jobs.delete('{1}/a', { fence }));
-    const keys = await jobs.withLock(['b', 'a'], { waitMs: 1000 }, async ({ locks }) => {
-      await jobs.withLock('a', (inner) => inner.put({ step: 5 }, { ephemeral: true }));
+    const keys = await jobs.lock(['b', 'a'], { waitMs: 1000 }, async ({ locks }) => {
+      await jobs.lock('a', { within: locks[1] }, (inner) => inner.put({ step: 5 }, { ephemeral: true }));
       t.is(await kv.get('job/a'), '{"step":5}');
       return locks.map(({ key }) => key);
     });
@@ -191,7 +191,7 @@ scenario(
   async (t, cluster) => {
     const { client } = cluster.sim.addClient();
     // The main session is not attached yet, so a write through it would arrive after the release.
-    const [writing] = await client.namespace('p/').withLock('a', { leaseMs: 3000 }, (lock) => [lock.put('value')]);
+    const [writing] = await client.namespace('p/').lock('a', { leaseMs: 3000 }, (lock) => [lock.put('value')]);
     await writing;
     t.is(await client.get('p/a'), 'value');
   },

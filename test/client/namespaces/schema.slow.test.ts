@@ -75,8 +75,8 @@ for (const [name, schemaOf] of Object.entries(schemas)) {
           () => items.getAndDelete('a'),
           () => items.atomic([{ get: 'a' }, { delete: 'b' }]),
           () => items.transaction((tx) => tx.get('a')),
-          () => items.withLock('a', (lock) => lock.get()),
-          () => items.withLock('a', (lock) => lock.value),
+          () => items.lock('a', (lock) => lock.get()),
+          () => items.lock('a', (lock) => lock.value),
         ];
         for (const read of reads) await t.throwsAsync(read, rejected);
         const entries = await Array.fromAsync(items.range(), (entry) => entry.error?.code ?? entry.value);
@@ -84,7 +84,7 @@ for (const [name, schemaOf] of Object.entries(schemas)) {
         await using mirror = await items.mirror();
         t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['b', { n: 1 }]], ['a']]);
       }
-      await items.withLock('a', (lock) => lock.release({ value: { n: 2 } }));
+      await items.lock('a', (lock) => lock.release({ value: { n: 2 } }));
       t.deepEqual(await items.getAndDelete('a'), { n: 2 });
     },
   );
@@ -139,14 +139,14 @@ scenario(
   },
 );
 
-scenario('a schema validator that never returns does not block withLock()', {}, async (t, cluster) => {
+scenario('a schema validator that never returns does not block lock()', {}, async (t, cluster) => {
   const { client } = cluster.sim.addClient({ timeoutMs: 2000 });
   const schema = v.pipeAsync(
     v.string(),
     v.checkAsync(() => new Promise<boolean>(() => undefined)),
   );
   await client.put('p/a', 'value');
-  await client.namespace('p/', { schema }).withLock('a', async (lock) => {
+  await client.namespace('p/', { schema }).lock('a', async (lock) => {
     t.throws(() => lock.value, { code: 'KV_DEADLINE' });
     await t.throwsAsync(lock.get({ timeoutMs: 100 }), { code: 'KV_DEADLINE', message: /100 ms/ });
   });
@@ -279,11 +279,11 @@ type Items = Namespace<Item>;
 const SLOW: Item = { n: 600 };
 /** Each program starts a fenced write of `{t}a`, gives up the lock without awaiting it, and then returns its promise. */
 const unawaited: Readonly<Record<string, (items: Items, kv: Client) => Promise<Promise<unknown>[]>>> = {
-  'lock.put': (items) => items.withLock('{t}a', (lock) => [lock.put(SLOW)]),
-  'a lock with its own lease': (items) => items.withLock('{t}a', { leaseMs: 3000 }, (lock) => [lock.put(SLOW)]),
-  'a lock of the client': (items, kv) => kv.withLock('{t}', (fence) => [items.put('{t}a', SLOW, { fence })]),
+  'lock.put': (items) => items.lock('{t}a', (lock) => [lock.put(SLOW)]),
+  'a lock with its own lease': (items) => items.lock('{t}a', { leaseMs: 3000 }, (lock) => [lock.put(SLOW)]),
+  'a lock of the client': (items, kv) => kv.lock('{t}', (fence) => [items.put('{t}a', SLOW, { fence })]),
   'a key and token': (items) =>
-    items.withLock('{t}', ({ key, token }) => [items.cas('{t}a', 0n, SLOW, { fence: { key, token } })]),
+    items.lock('{t}', ({ key, token }) => [items.cas('{t}a', 0n, SLOW, { fence: { key, token } })]),
   'a permit': (items, kv) => kv.semaphore('{t}', 2).withPermit((fence) => [items.put('{t}a', SLOW, { fence })]),
   'a leadership': (items, kv) => kv.lead('{t}', { value: 'me' }, (fence) => [items.put('{t}a', SLOW, { fence })]),
   'a value check': async (items) => {
@@ -292,16 +292,16 @@ const unawaited: Readonly<Record<string, (items: Items, kv: Client) => Promise<P
       { check: '{t}a', value: { n: 1 } },
       { put: '{t}a', value: SLOW },
     ];
-    return items.withLock('{t}', (fence) => [items.atomic(operations, { fence })]);
+    return items.lock('{t}', (fence) => [items.atomic(operations, { fence })]);
   },
   'a release with a value': (items, kv) =>
-    kv.withLock('{t}', async (fence) => {
+    kv.lock('{t}', async (fence) => {
       const calls = [items.put('{t}a', SLOW, { fence }), fence.release({ value: 'done' })];
       if ((await kv.get('{t}')) !== 'done') throw new Error('the read overtook the release');
       return calls;
     }),
   'a downgrade': (items) =>
-    items.withLock('{t}a', async (lock) => {
+    items.lock('{t}a', async (lock) => {
       const writing = lock.put(SLOW);
       await lock.convert('read');
       return [writing];
@@ -319,9 +319,9 @@ for (const [name, schemaOf] of Object.entries(schemas))
         await t.notThrowsAsync(Promise.all(await program(items, kv)), title);
         t.deepEqual(await items.getAndDelete('{t}a'), SLOW, title);
         await kv.delete('{t}');
-        await kv.withLock(['{t}', 'p/{t}', 'p/{t}a'], { waitMs: 100 }, () => undefined);
+        await kv.lock(['{t}', 'p/{t}', 'p/{t}a'], { waitMs: 100 }, () => undefined);
       }
-      const [rejected] = await items.withLock('a', (lock) => [t.throwsAsync(lock.put(BAD), { code: 'KV_USAGE' })]);
+      const [rejected] = await items.lock('a', (lock) => [t.throwsAsync(lock.put(BAD), { code: 'KV_USAGE' })]);
       await rejected;
       t.not(await items.tryLock('a'), null);
     },

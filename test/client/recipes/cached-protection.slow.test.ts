@@ -214,7 +214,7 @@ scenario(
     await read('null', null);
     const buffers = kv.namespace('b/', { codec: 'buffer' });
     (await buffers.cached('k', FALLBACK, () => Buffer.from([1]))).fill(9);
-    await kv.withLock('locked', ignore);
+    await kv.lock('locked', ignore);
     for (const [key, invalidate] of Object.entries(before)) await invalidate(key);
     c.kill();
     t.deepEqual(await Promise.all(['locked', 'watched-only', 'null'].map((key) => read(key, 'new'))), [

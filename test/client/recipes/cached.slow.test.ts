@@ -252,9 +252,12 @@ scenario('a namespace with a schema reads a pending or null result as null', SET
 
 scenario('cached can be nested, and called under the lock of its key', SETUP, async (t, { client: kv }) => {
   kv.on('warning', () => undefined);
-  const inner = (): Promise<string> => kv.cached('b', HOUR, () => kv.withLock('a', () => 'value'));
-  t.is(await kv.withLock('a', () => kv.cached('a', HOUR, inner)), 'value');
-  t.is(await kv.lock('c', () => kv.cached('c', HOUR, inner)), 'value');
+  for (const key of ['a', 'c']) {
+    const result = await kv.lock(key, (within) =>
+      kv.cached(key, HOUR, () => kv.cached('b', HOUR, () => kv.lock(key, { within }, () => 'value'))),
+    );
+    t.is(result, 'value');
+  }
   await t.throwsAsync(
     kv.cached('d', HOUR, () => kv.cached('d', { ...HOUR, waitMs: 100 }, fail)),
     { ...BUSY, message: /its own key/ },

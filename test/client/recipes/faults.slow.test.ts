@@ -20,7 +20,7 @@ const STEPS_MS = Array.from({ length: 16 }, (_, step) => step * 0.4);
 /** Returns a client that has a session, so that its next call starts without connecting. */
 async function connected(c: StoredCluster, leaseMs: number = LEASE_MS): Promise<SimClient> {
   const added = c.sim.addClient({ leaseMs });
-  await added.client.withLock('warm-up', (lock) => lock.put(''));
+  await added.client.lock('warm-up', (lock) => lock.put(''));
   return added;
 }
 

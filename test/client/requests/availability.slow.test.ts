@@ -17,7 +17,7 @@ function callsOf(kv: Client, key: string): Record<string, () => Promise<unknown>
   return {
     get: () => kv.get(key),
     put: () => kv.put(key, 'written'),
-    lock: () => kv.withLock(key, () => undefined),
+    lock: () => kv.lock(key, () => undefined),
     scan: () => Array.fromAsync(kv.scan()),
     transaction: () => kv.transaction(async (tx) => tx.put(key, `${await tx.get(key)}`)),
   };

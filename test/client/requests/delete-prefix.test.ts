@@ -99,7 +99,7 @@ scenario('lock requests do not wait for a running deletePrefix, but close() does
   const { client: kv } = cluster.sim.addClient();
   await kv.batch(Array.from({ length: 3000 }, (_, index) => ({ put: `a/${index}`, value: 'v' })));
   const deleting = kv.deletePrefix('a/').catch(({ code }) => code);
-  await kv.withLock('a/999', (lock) => lock.put('later'));
+  await kv.lock('a/999', (lock) => lock.put('later'));
   await kv.close();
   t.is(await deleting, 3000);
   t.is(await cluster.client.get('a/999'), 'later');

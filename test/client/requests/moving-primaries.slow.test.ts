@@ -34,7 +34,7 @@ for (const partitions of [1, 8]) {
         let isMoving = true;
         const callers = keys.map(async (key, index) => {
           const kv = clients[index % clients.length] as Client;
-          const calls = [() => kv.get(key), () => kv.put(key, ''), () => kv.withLock(key, () => undefined)];
+          const calls = [() => kv.get(key), () => kv.put(key, ''), () => kv.lock(key, () => undefined)];
           for (await c.sleep(3 * index); isMoving; await c.sleep(30))
             codes.push((await timed(c, calls[index % calls.length] as () => Promise<unknown>)).code);
         });

@@ -296,7 +296,7 @@ scenario(
     const [client, other] = (await clientsOf(c, 2)) as [Client, Client];
     await hangInTurn(c, other, 1);
     const calls = async (): Promise<void> => {
-      await client.withLock('{t}/a', () => client.get('{t}/a'));
+      await client.lock('{t}/a', () => client.get('{t}/a'));
       await client.atomic([{ get: '{t}/a' }]);
       await client.transaction((tx) => increment(tx));
       await client.put('{t}/a', '0');

@@ -222,7 +222,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
  * OpenTelemetry.
  */
 export const TAKES_LOCK: RegExp =
-  /(?<!\bprovider)\.(?:lock|tryLock|withLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
+  /(?<!\bprovider)\.(?:lock|tryLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
 
 /**
  * Returns every lock example of the manual. In a list of independent commands, each line is an example. A unit test is

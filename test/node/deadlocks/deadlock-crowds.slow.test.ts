@@ -120,9 +120,10 @@ scenario(
     const client = clientOf(cluster, 'bridge');
     const { rounds } = deadlocksOf(commanderOf(cluster));
     const abort = new AbortController();
-    const bridge = client.withLock('bridge', () =>
-      client.withLock(crowd.lastKey, { signal: abort.signal }, () => undefined),
-    );
+    const bridge = client.flow(async () => {
+      await using _held = await client.lock('bridge');
+      await using _wanted = await client.lock(crowd.lastKey, { signal: abort.signal });
+    });
     await cluster.until(() => waitsIn(cluster) > 10_000);
     const onPage = rounds.onPage.bind(rounds);
     const { searches } = rounds;

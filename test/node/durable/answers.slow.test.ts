@@ -15,7 +15,7 @@ const SHOWING: Readonly<Record<string, (client: Client) => Promise<unknown>>> = 
   'deletion of a deleted key': (client) => client.delete('deleted'),
   scan: (client) => client.scan()[Symbol.asyncIterator]().next(),
   export: (client) => client.export()[Symbol.asyncIterator]().next(),
-  'grant with a value': (client) => client.withLock('a', ({ value }) => value),
+  'grant with a value': (client) => client.lock('a', ({ value }) => value),
 };
 
 scenario(
@@ -40,7 +40,7 @@ scenario(
     });
     t.is(await client.get('quiet'), '0');
     t.is(await client.get('never'), null);
-    t.is(await client.withLock('quiet', ({ value }) => value), '0');
+    t.is(await client.lock('quiet', ({ value }) => value), '0');
     await c.sleep(500);
     t.deepEqual(Object.keys(answers), []);
     mend();

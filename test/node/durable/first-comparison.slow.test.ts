@@ -46,7 +46,7 @@ scenario(
     let isOn = true;
     const locking = (async (): Promise<void> => {
       for (let index = 0; isOn; index += 1) {
-        await client.withLock(`k${index % 12}`, () => c.sleep(10));
+        await client.lock(`k${index % 12}`, () => c.sleep(10));
       }
     })();
     await c.roll(SHARED_THROUGH);

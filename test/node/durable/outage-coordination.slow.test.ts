@@ -45,7 +45,7 @@ scenario(
     await registration.update('busy');
     t.is(await client.get('svc/a'), 'busy');
     await registration.close();
-    await client.withLock('svc/b', async (lock) => {
+    await client.lock('svc/b', async (lock) => {
       await lock.put('up', { ephemeral: true });
       t.true(await client.delete('svc/b', { fence: lock }));
     });

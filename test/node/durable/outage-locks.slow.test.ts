@@ -28,8 +28,8 @@ scenario(
     const check = async (): Promise<void> => {
       t.is(await client.get('quiet'), '1');
       t.is(await client.get('never written'), null);
-      t.is(await client.withLock('quiet', ({ value }) => value), '1');
-      t.is(await client.withLock('never written', ({ value }) => value), null);
+      t.is(await client.lock('quiet', ({ value }) => value), '1');
+      t.is(await client.lock('never written', ({ value }) => value), null);
       await t.throwsAsync(client.get(names[7] as string, { timeoutMs: 500 }), STALLED);
     };
     await check();

@@ -19,7 +19,7 @@ async function restartEach(c: StoredCluster, check: () => Promise<void>): Promis
 async function checkReads(t: ExecutionContext, { client }: StoredCluster): Promise<void> {
   t.is(await client.get('unchanged'), 'old');
   t.is(await client.get('never written'), null);
-  t.is(await client.withLock('unchanged', ({ value }) => value), 'old');
+  t.is(await client.lock('unchanged', ({ value }) => value), 'old');
   for (const key of CHANGED_KEYS) await t.throwsAsync(client.get(key, { timeoutMs: 500 }), STALLED, key);
 }
 

@@ -82,7 +82,7 @@ for (const isQueued of [false, true]) {
     const title = `a retry after a lost reply returns the same slots (queued: ${isQueued}, failover: ${failsOver})`;
     scenario(title, {}, async (t, c) => {
       const caller = c.sim.addClient({ timeoutMs: 20_000 });
-      await caller.client.withLock('attached', () => undefined);
+      await caller.client.lock('attached', () => undefined);
       const [lowest, middle] = [await gpus(c).acquire(), await gpus(c).acquire()];
       if (!isQueued) await lowest.release({ confirm: true });
       const { primary } = c;
@@ -252,14 +252,14 @@ scenario(
   async (t, c) => {
     const bystander = await gpus(c).acquire({ permits: 2 });
     const [one, other] = [c.sim.addClient(), c.sim.addClient()];
-    const holdsLock = one.client.withLock('a', async () => {
+    const holdsLock = one.client.lock('a', async () => {
       await c.sleep(200);
       return gpus(one).withPermit(indexesOf);
     });
-    const holdsPermit = other.client.withLock('b', () =>
+    const holdsPermit = other.client.lock('b', () =>
       gpus(other).withPermit(async () => {
         await c.sleep(200);
-        return other.client.withLock('a', () => 'locked');
+        return other.client.lock('a', () => 'locked');
       }),
     );
     await c.sleep(20_000);

@@ -23,7 +23,7 @@ async function queue(c: StoredCluster, ...modes: ('read' | 'exclusive')[]): Prom
   const order: number[] = [];
   const waiters: Promise<unknown>[] = [];
   for (const [index, mode] of modes.entries()) {
-    waiters.push(newClient(c).withLock('k', { mode }, () => order.push(index)));
+    waiters.push(newClient(c).lock('k', { mode }, () => order.push(index)));
     await c.sleep(100);
   }
   return { order: Promise.all(waiters).then(() => order) };

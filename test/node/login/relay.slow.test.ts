@@ -104,7 +104,7 @@ test.serial("a user's login and permissions also apply when a node relays the us
   await using byPassword = await connect(gateway, { ...RELAYED, tls: { caFile }, user: 'anna', password: PASSWORD });
   await using byCertificate = await connect(gateway, { ...RELAYED, tls: { caFile, certFile, keyFile } });
   for (const kv of [byPassword, byCertificate]) {
-    await kv.withLock('a/job', (lock) => kv.put('a/job', 'done', { fence: lock }));
+    await kv.lock('a/job', (lock) => kv.put('a/job', 'done', { fence: lock }));
     t.is(relayTo(kv, primary), gateway);
     await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the permission 'write'/ });
     await t.throwsAsync(kv.connections(), { code: 'KV_FORBIDDEN' });
@@ -153,7 +153,7 @@ test.serial(
     const listen = `127.0.0.1:${await reservePort()}`;
     const hidden = await readyNode(t, { listen, advertise: unrelated.address });
     await using kv = await connect(listen);
-    await kv.withLock('k', (lock) => kv.put('k', 'mine', { fence: lock }));
+    await kv.lock('k', (lock) => kv.put('k', 'mine', { fence: lock }));
     await hidden.close();
     await t.throwsAsync(kv.put('k', 'lost', { timeoutMs: 2000 }));
     t.like(unrelated.status(), { keys: 0, sessions: 0 });

@@ -21,7 +21,7 @@ async function runWithClocksAhead(c: StoredCluster): Promise<void> {
 }
 
 function nextToken(c: StoredCluster): Promise<bigint> {
-  return c.client.withLock('job', ({ token }) => token);
+  return c.client.lock('job', ({ token }) => token);
 }
 
 for (const [name, setup] of Object.entries(SETUPS))

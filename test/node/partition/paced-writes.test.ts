@@ -20,7 +20,7 @@ for (const [partitions, key] of [
     async (t, c) => {
       const { client: other } = c.sim.addClient({ timeoutMs: 20_000 });
       const lock = await c.client.lock('{a}lock');
-      const seen = other.withLock('{a}lock', () => other.get(key));
+      const seen = other.lock('{a}lock', () => other.get(key));
       const pace = startPacing(c);
       const calls = [c.client.put(key, 'first'), c.client.put(key, 'second'), lock.release()];
       t.true(await c.waits(seen));

@@ -139,8 +139,9 @@ const clientRows: Readonly<Record<string, Row>> = {
   }),
 
   're-entry': row('keys of a group, each re-entered', 200, ({ kv, keys, peak }) =>
-    kv.withLock(keys, async (group) => {
-      for (const key of keys) await kv.withLock(key, { fetch: false, signal: group.signal }, () => group.assertHeld());
+    kv.lock(keys, async (group) => {
+      for (const key of keys)
+        await kv.lock(key, { within: group, fetch: false, signal: group.signal }, () => group.assertHeld());
       await peak();
     }),
   ),

@@ -123,7 +123,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
  * Checks that a full cluster still grants locks: one to a newly connected client, which releases it, and one over HTTP.
  */
 async function takeLocks(kv: Client, address: string): Promise<void> {
-  await kv.withLock('by-client', () => undefined);
+  await kv.lock('by-client', () => undefined);
   const response = await fetch(`http://${address}/lock/by-http?lease=1s`, { method: 'POST' });
   if (!response.ok) throw new Error(`the HTTP lock was rejected with ${response.status}: ${await response.text()}`);
 }

@@ -110,7 +110,7 @@ export class Ballast {
       }),
     );
     for (let partition = 0; partition < load.cluster.settings.partitions; partition += 1)
-      await client.withLock(
+      await client.lock(
         this.#side.keyIn(partition, 'lock'),
         { ...TIMEOUT, waitMs: TIMEOUT.timeoutMs },
         () => undefined,

@@ -136,7 +136,7 @@ export class ProgressChecks extends RunPart {
 async function acquireAndRelease(client: Client, key: string, options: LockOptions, triesMax: number): Promise<void> {
   for (let tries = 1; ; tries += 1) {
     try {
-      return await client.withLock(key, options, () => undefined);
+      return await client.lock(key, options, () => undefined);
     } catch (error) {
       const isLost =
         error instanceof KeyvalError && [error, error.cause as KeyvalError].some((one) => LOST.has(one?.code));

@@ -30,7 +30,7 @@ export class WantedCheck extends RunPart {
       void this.load.attempt('release', () => held.release());
     });
     try {
-      await waiter.withLock(KEY, { waitMs: WAIT_MS }, () => undefined);
+      await waiter.lock(KEY, { waitMs: WAIT_MS }, () => undefined);
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY' && held.held)) throw error;
       this.world.fail('wanted', `a client waited ${WAIT_MS} ms for '${KEY}', but its holder was not notified`);

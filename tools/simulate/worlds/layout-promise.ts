@@ -288,7 +288,7 @@ export class LayoutPromise extends RunPart {
     const startMs = this.world.nowMs;
     const next = `${startMs}`;
     try {
-      await client.withLock(key, { waitMs: CALLS_MS }, () => client.put(key, next));
+      await client.lock(key, { waitMs: CALLS_MS }, () => client.put(key, next));
       this.#written.set(key, next);
     } catch (error) {
       if (!this.load.memory.excuses(error, startMs)) throw error;

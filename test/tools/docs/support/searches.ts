@@ -7,7 +7,6 @@ export const SEARCHES: Readonly<Record<string, string>> = {
   KV_LOCK_LOST: 'reference/errors',
   KV_TIMEOUT: 'reference/errors',
   '--max-memory': 'reference/configuration',
-  withLock: 'reference/api reference/locks',
   docker: 'operations/deployment',
   upgrade: 'operations/upgrading',
   cron: 'guide/schedules',

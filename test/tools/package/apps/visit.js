@@ -6,7 +6,7 @@ export async function visit(name, storage) {
   const warnings = [];
   kv.on('warning', (error) => warnings.push(error.message));
   try {
-    await kv.withLock(`{${name}}`, async (lock) => {
+    await kv.lock(`{${name}}`, async (lock) => {
       await kv.put(`{${name}}.total`, '12', { fence: lock });
       // The thread that renews the lease has a second connection, so this shows that the thread was built and runs.
       while (warnings.length === 0 && (await countConnections(kv, name)) < 2)

@@ -7,7 +7,7 @@ export class ReportsService implements OnApplicationShutdown {
   constructor(private readonly kv: Client) {}
 
   write(text: string): Promise<void> {
-    return this.kv.withLock('{report}', async (lock) => {
+    return this.kv.lock('{report}', async (lock) => {
       await this.kv.put('{report}.text', text, { fence: lock });
     });
   }
