@@ -22,13 +22,16 @@ export interface NamespaceOptions<V = unknown> {
   /** How values are converted to and from bytes. The default is the codec of the client or enclosing namespace. */
   readonly codec?: 'string' | 'buffer' | 'json' | Codec<V>;
   /**
-   * Checks each value that is written or read. A nested namespace without a codec of its own defaults to the schema of
-   * the enclosing one.
+   * Checks each value that is written or read. The default is the schema of the enclosing namespace, if that has the
+   * same codec. With null, there is no schema.
    */
-  readonly schema?: Schema<unknown, V>;
+  readonly schema?: Schema<unknown, V> | null;
 }
 
-const table = new OptionTable<NamespaceOptions>('namespace', { codec: codecKind, schema: schemaKind });
+const table = new OptionTable<NamespaceOptions>('namespace', {
+  codec: codecKind,
+  schema: { words: schemaKind.words, accepts: (value) => value === null || schemaKind.accepts(value) },
+});
 
 /** @internal A value that is about to be written. */
 export interface Encoded {
@@ -45,6 +48,7 @@ interface Listed<V> {
 }
 
 const JSON_ADVICE = "; the namespace reads values as strings, so use codec 'json' if the schema expects another type";
+const INHERITED_ADVICE = '; the namespace inherits its schema, so pass another schema or schema: null for other values';
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** @internal Errors name the full key, because that is the one that an operator can look up. */
@@ -55,6 +59,8 @@ export class Scope<V> {
   readonly #prefixBytes: Uint8Array;
   readonly #warn: Warn;
   #warnings: SchemaWarnings | null = null;
+  /** The end of the message about a value that the schema rejects. */
+  #advice = '';
 
   /** @throws KeyvalError KV_BAD_KEY if the prefix is too long or is not valid Unicode; KV_USAGE if it is not a key. */
   constructor(prefix: Key, codec: Codec<unknown>, schema: Schema<unknown, V> | null, warn: Warn) {
@@ -76,8 +82,13 @@ export class Scope<V> {
     if (schemaKind.accepts(options))
       throw usage("namespace: pass the schema as an option, as in { codec: 'json', schema }");
     validateOptions(table, options);
-    const { codec, schema = codec === undefined ? this.schema : null } = options ?? {};
-    return new Scope(this.keyOf(prefix), codec === undefined ? this.codec : codecOf(codec), schema, this.#warn);
+    const codec = options?.codec === undefined ? this.codec : codecOf(options.codec);
+    const isSameCodec = codec === this.codec || (codec instanceof JsonCodec && this.codec instanceof JsonCodec);
+    const inherits = options?.schema === undefined && isSameCodec;
+    const scope = new Scope(this.keyOf(prefix), codec, inherits ? this.schema : (options?.schema ?? null), this.#warn);
+    // A caller that names the codec may mean the namespace for another type of value.
+    if (inherits && options?.codec !== undefined) scope.#advice = INHERITED_ADVICE;
+    return scope;
   }
 
   /** Returns the full key. No character of `key` has a special meaning, so the result always has the prefix. */
@@ -145,7 +156,7 @@ export class Scope<V> {
     if (schema === null) return { bytes: encodeValue(codec, value, key), validated: null };
     const subject = (): string => `the value for ${formatKey(key)}`;
     const check = (given: unknown, name: () => string): Promise<unknown>[] => {
-      const result = validate(schema, key, given, name);
+      const result = validate(schema, key, given, name, () => this.#advice);
       return result instanceof Promise ? [whenAll([result]) as Promise<unknown>] : [];
     };
     let bytes: Uint8Array;
@@ -176,7 +187,7 @@ export class Scope<V> {
     const value = decodeValue(this.codec, bytes, key);
     const { schema } = this;
     if (schema === null) return value as V;
-    const advice = (): string => (this.codec === stringCodec && isJson(value as string) ? JSON_ADVICE : '');
+    const advice = (): string => (this.codec === stringCodec && isJson(value as string) ? JSON_ADVICE : this.#advice);
     const subject = (): string => `the stored value of ${formatKey(key)}`;
     const check = (output: V): V => {
       this.#warnings ??= SchemaWarnings.of(this.#warn, schema);
@@ -229,7 +240,7 @@ export class Scope<V> {
   /** @throws KeyvalError KV_USAGE if there is a schema, because the sum is computed where the schema cannot check it. */
   requireIncrementable(key: Key): void {
     if (this.schema === null) return;
-    const text = `incr cannot check the new value of ${formatKey(key)} against the schema; use a transaction, or a namespace without a schema`;
+    const text = `incr cannot check the new value of ${formatKey(key)} against the schema; use a transaction, or a namespace with schema: null`;
     throw usage(text);
   }
 }
