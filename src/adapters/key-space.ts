@@ -147,13 +147,15 @@ export class KeySpace {
     }
   }
 
-  /** Yields all names with their values and remaining TTLs. */
-  async *entries(kv: TextView): AsyncGenerator<[name: string, value: unknown, ttlMs: number | null], void> {
-    for await (const { key, value: stored, ttlMs } of kv.scan({ prefix: this.prefix })) {
+  /** Yields all names with their values, remaining TTLs and revisions. */
+  async *entries(
+    kv: TextView,
+  ): AsyncGenerator<[name: string, value: unknown, ttlMs: number | null, revision: bigint], void> {
+    for await (const { key, value: stored, ttlMs, revision } of kv.scan({ prefix: this.prefix })) {
       if (stored === null) continue;
       const decoded = decodeValue(stored);
       const name = this.isShortened(key) ? decoded.name : this.nameOf(key);
-      if (name !== null) yield [name, decoded.value, ttlMs];
+      if (name !== null) yield [name, decoded.value, ttlMs, revision];
     }
   }
 
