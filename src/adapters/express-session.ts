@@ -17,8 +17,7 @@ export interface KeyvalSessionStoreOptions extends ConnectionOptions {
   readonly ttlMs?: number;
   /**
    * Returns the ID of a session's user, or null or undefined if no user is logged in. It receives the session as parsed
-   * JSON. With this option, the store indexes sessions by user, and a request that is in flight when its session ends
-   * cannot store that session again.
+   * JSON. With this option, the store indexes sessions by user, so that it can list and end the sessions of one user.
    */
   readonly userOf?: (session: SessionData) => string | number | null | undefined;
 }
@@ -66,7 +65,10 @@ export class KeyvalSessionStore extends Store {
     return deliver(this.#records.get(id), callback);
   }
 
-  /** Stores the session, or deletes it if its cookie has expired. The session's response waits until that is done. */
+  /**
+   * Stores the session, or deletes it if its cookie has expired. The session's response waits until that is done. If the
+   * session has been destroyed, regenerated or has expired since this store loaded or saved it, the call stores nothing.
+   */
   override set(id: string, session: SessionData): Promise<void>;
   override set(id: string, session: SessionData, callback?: Callback): void;
   override set(id: string, session: SessionData, callback?: Callback): unknown {

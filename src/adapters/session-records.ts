@@ -1,8 +1,8 @@
 /**
  * Reads and writes the sessions of one store, and their entries in the index of users.
  *
- * Without an index, a save is one put. With an index, every write requires the revision that it is based on, so a
- * request that loaded a session notices that the session has ended in the meantime.
+ * A save requires the revision that it is based on, so a request that loaded a session notices that the session has
+ * ended in the meantime. Without an index, a save is one put unless another write has intervened.
  */
 import type { SessionData } from 'express-session';
 import type { TextView } from '../client/client.ts';
@@ -79,10 +79,10 @@ export class SessionRecords {
 
   async set(id: string, session: SessionData): Promise<void> {
     const change = this.#changeTo(session, this.#ttlOf(session));
-    await this.#inOrder(id, this.#index !== null, async (kv) => {
-      if (this.#index === null) return this.#track(session, await this.#write(kv, id, change, null));
+    await this.#inOrder(id, true, async (kv) => {
       const loaded = this.#versionOf(id, session);
-      const expected = loaded ?? { key: this.#keys.keyOf(id), revision: 0n, user: null, cookie: null };
+      // A new session replaces any other. Only the index needs to know which one that is.
+      const expected = loaded ?? (this.#index && { key: this.#keys.keyOf(id), revision: 0n, user: null, cookie: null });
       const written =
         (await this.#write(kv, id, change, expected).catch(ignoreConflict)) ??
         (await this.#update(kv, id, (stored) => (loaded && wouldRestore(change, loaded, stored) ? null : change)));
@@ -143,9 +143,11 @@ export class SessionRecords {
   }
 
   async *all(): AsyncGenerator<[string, SessionData], void> {
-    for await (const [id, json, ttlMs] of this.#keys.entries(await this.#connection.open())) {
+    for await (const [id, json, ttlMs, revision] of this.#keys.entries(await this.#connection.open())) {
       const session = parseSession(json, ttlMs);
-      if (session !== null) yield [id, session];
+      if (session === null) continue;
+      this.#track(session, this.#toVersion(this.#keys.keyOf(id), revision, session));
+      yield [id, session];
     }
   }
 
@@ -257,14 +259,13 @@ export class SessionRecords {
     const key = this.#keys.keyOf(id);
     const entry = await kv.getEntry(key);
     const session = entry && parseSession(decodeValue(entry.value).value, entry.ttlMs);
-    return {
-      key,
-      session,
-      revision: entry?.revision ?? 0n,
-      ttlMs: entry?.ttlMs ?? Number.POSITIVE_INFINITY,
-      user: session && (this.#index?.userOf(session) ?? null),
-      cookie: session && cookieSettingsOf(session),
-    };
+    const ttlMs = entry?.ttlMs ?? Number.POSITIVE_INFINITY;
+    return { ...this.#toVersion(key, entry?.revision ?? 0n, session), session, ttlMs };
+  }
+
+  #toVersion(key: string, revision: bigint, session: SessionData | null): Version {
+    const user = session && (this.#index?.userOf(session) ?? null);
+    return { key, revision, user, cookie: session && cookieSettingsOf(session) };
   }
 
   /** Reads the key and applies the change that `decide` returns, until no other write intervenes. */

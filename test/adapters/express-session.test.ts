@@ -1,8 +1,9 @@
-/** The session store's expiry, touch and listings. */
+/** The session store's expiry, touch, listings and saves after a logout. */
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
-import type { SessionData } from 'express-session';
+import type { Request } from 'express';
+import session, { type SessionData } from 'express-session';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import { FileNode } from '../helpers/node.ts';
 import { sessionOf } from './support/adapters.ts';
@@ -78,4 +79,70 @@ test('a session store error becomes a process warning if the caller has no callb
   await setImmediate();
   void store.set('a', sessionOf(1n as never));
   t.is((await warned)[0].code, 'KV_USAGE');
+});
+
+for (const [size, padding] of [
+  ['small', ''],
+  ['large', 'x'.repeat(100_000)],
+] as const) {
+  test(`without userOf, saving a ${size} session that another process has destroyed stores nothing`, async (t) => {
+    const options = { prefix: `destroyed-${size}` };
+    const store = new KeyvalSessionStore(await server.client(), options);
+    const other = new KeyvalSessionStore(await server.client(), options);
+    const created = { ...sessionOf('ada'), padding };
+    await store.set('a', created);
+    const loaded = (await store.get('a')) as SessionData;
+    const copies = [created, loaded, { ...loaded }, await store.load('a'), (await store.all()).a] as SessionData[];
+    await other.destroy('a');
+    for (const [at, stale] of copies.entries()) {
+      await store.set('a', stale);
+      t.is(await store.get('a'), null, `copy ${at}`);
+    }
+    await store.set('a', sessionOf('bob'));
+    t.is((await other.get('a'))?.user, 'bob');
+  });
+}
+
+test('without userOf, a slow request does not restore a session that another request has regenerated', async (t) => {
+  const store = new KeyvalSessionStore(await server.client(), { prefix: 'regenerated' });
+  session({ store, secret: 'test', resave: false, saveUninitialized: false });
+  await store.set('a', sessionOf('ada'));
+  const slow = (await store.load('a')) as SessionData;
+  const request = { sessionID: 'a', sessionStore: store } as unknown as Request;
+  store.createSession(request, (await store.get('a')) as SessionData);
+  await new Promise((resolve) => request.session.regenerate(resolve));
+  await store.set(request.sessionID, request.session as SessionData);
+  await store.set('a', slow);
+  t.deepEqual(Object.keys(await store.all()), [request.sessionID]);
+});
+
+test('a save, a destroy and another save that do not wait for each other leave no session', async (t) => {
+  const store = new KeyvalSessionStore(await server.client(), { prefix: 'unawaited' });
+  const created = sessionOf('ada');
+  await Promise.all([store.set('a', created), store.destroy('a'), store.set('a', created)]);
+  t.is(await store.get('a'), null);
+});
+
+test('an uncontended save takes one request, and a contended save takes three and wins', async (t) => {
+  const kv = await server.client();
+  const store = new KeyvalSessionStore(kv, { prefix: 'counted' });
+  const submit = kv.dispatcher.submit.bind(kv.dispatcher);
+  let requests = 0;
+  kv.dispatcher.submit = (operation) => {
+    if (operation.key === 'counted/a') requests += 1;
+    submit(operation);
+  };
+  const countSave = async (saved: SessionData): Promise<number> => {
+    requests = 0;
+    await store.set('a', saved);
+    return requests;
+  };
+  t.is(await countSave(sessionOf('ada')), 1);
+  t.is(await countSave(sessionOf('ada')), 1);
+  const [first, second] = [await store.get('a'), await store.get('a')] as [SessionData, SessionData];
+  await store.touch('a', second);
+  t.is(await countSave(Object.assign(first, { visits: 1 })), 1);
+  t.is(await countSave(Object.assign(first, { visits: 2 })), 1);
+  t.is(await countSave(Object.assign(second, { visits: 3 })), 3);
+  t.is((await store.get('a'))?.visits, 3);
 });
