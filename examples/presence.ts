@@ -4,13 +4,15 @@
  *
  *     node examples/presence.ts ada 8000
  *     node examples/presence.ts bob 8001 127.0.0.1:8000
+ *
+ * To run it on several machines, give all of them the same secret in KEYVAL_VINE_SECRET.
  */
 import { createInterface } from 'node:readline';
 import { Vine } from 'keyval/vine';
 
 const [name = 'anonymous', port, ...others] = process.argv.slice(2);
 
-const vine = Vine({ name, cluster: 'presence', secret: process.env.VINE_SECRET })
+const vine = Vine({ name, cluster: 'presence' })
   .listen(port)
   .join(others)
   .set(name, 'just arrived')

@@ -45,7 +45,8 @@ createVine.prototype = StandaloneVine.prototype;
 
 /**
  * Creates a member of a gossip group. It can be called with or without `new`. A string argument is short for `{ name
- * }`.
+ * }`. To reach other machines, it needs a secret, from the `secret` option or the environment variable
+ * KEYVAL_VINE_SECRET.
  * @throws KeyvalError KV_USAGE if an option is invalid.
  * @example
  * ```ts

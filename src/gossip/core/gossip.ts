@@ -13,6 +13,7 @@ import { Parts } from './parts.ts';
 import type { Change, GossipCounts, GossipListener, GossipPorts, GossipSettings, MemberInfo, Quorum } from './ports.ts';
 import { QuorumCall } from './quorum-call.ts';
 import { utf8 } from './wire/fields.ts';
+import { addressRuleText } from './wire/private-address.ts';
 import { serveRequests } from './wire/requests.ts';
 
 const LEAVE_TIMEOUT_MS = 300;
@@ -38,7 +39,7 @@ export class Gossip {
     this.name = name;
     this.counts = this.#parts.context.counts;
     if (secret === null)
-      ports.log.write('warn', 'gossip has no secret: only private and loopback addresses are heard', {});
+      ports.log.write('warn', `gossip has no secret: ${addressRuleText(settings.isLoopbackOnly)}`, {});
   }
 
   /** True if this member has completed its initial state sync, or is alone and has no other member to join. */

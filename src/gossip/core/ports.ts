@@ -10,6 +10,8 @@ export interface GossipSettings {
   /** The group's name. Members communicate only if they have the same cluster name and secret (V10). */
   readonly cluster: string;
   readonly secret: Uint8Array | null;
+  /** If true, a member without a secret also rejects private addresses that are not loopback addresses (V4). */
+  readonly isLoopbackOnly?: boolean;
   /** A second secret that is accepted from other members while the secret is being rotated. */
   readonly acceptSecret?: Uint8Array | undefined;
   /** The addresses at which this member accepts UDP and TCP, with the most likely to be reachable first. */

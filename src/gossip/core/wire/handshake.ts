@@ -13,7 +13,7 @@ import { normalizeSecret } from '../../../base/secret.ts';
 import type { GossipContext } from '../context.ts';
 import { GOSSIP_FIRST_BYTE } from '../limits.ts';
 import { concatBytes, decode, encode, list, struct, u8, u53, utf8 } from './fields.ts';
-import { isPrivateAddress } from './private-address.ts';
+import { addressRuleText, isLoopbackAddress, isPrivateAddress } from './private-address.ts';
 
 export const GREETING_BYTES = 64;
 export const TAG_BYTES = 16;
@@ -71,13 +71,14 @@ export class Handshake {
   }
 
   isAllowedAddress(address: string): boolean {
-    return this.#context.settings.secret !== null || isPrivateAddress(address);
+    const { secret, isLoopbackOnly } = this.#context.settings;
+    return secret !== null || (isLoopbackOnly ? isLoopbackAddress(address) : isPrivateAddress(address));
   }
 
   /** Returns true if traffic from this address is accepted. Otherwise counts and logs the rejection. */
   admitSender(from: string): boolean {
     if (this.isAllowedAddress(from)) return true;
-    this.#context.recordRejection('without a secret only private and loopback addresses are heard', from);
+    this.#context.recordRejection(`without a secret ${addressRuleText(this.#context.settings.isLoopbackOnly)}`, from);
     return false;
   }
 

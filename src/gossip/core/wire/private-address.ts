@@ -1,7 +1,12 @@
 /**
  * Recognizes IP addresses that are not routed on the internet. A gossip member without a secret communicates only with
- * these addresses (V4).
+ * these addresses (V4), and a standalone vine by default only with the loopback addresses among them.
  */
+import { isLoopback } from '../../../base/address.ts';
+
+/** Tells the user of a standalone vine how to reach other machines. */
+export const NETWORK_ADVICE: string =
+  'give all members the same secret in KEYVAL_VINE_SECRET or Vine({ secret }), or pass Vine({ insecure: true }) on a trusted private network';
 
 /**
  * Matches IPv4 loopback, private (RFC 1918) and link-local addresses, and the RFC 6598 range used by overlay networks.
@@ -21,4 +26,15 @@ export function hostOf(address: string): string {
 export function isPrivateAddress(address: string): boolean {
   const host = hostOf(address);
   return PRIVATE_V4.test(host) || PRIVATE_V6.test(host);
+}
+
+export function isLoopbackAddress(address: string): boolean {
+  return isLoopback(hostOf(address));
+}
+
+/** Describes the addresses with which a member without a secret communicates, and the way to reach others. */
+export function addressRuleText(isLoopbackOnly = false): string {
+  return isLoopbackOnly
+    ? `only loopback addresses are heard; ${NETWORK_ADVICE}`
+    : 'only private and loopback addresses are heard';
 }

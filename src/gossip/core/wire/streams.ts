@@ -84,7 +84,7 @@ export class Streams {
     if (parsed === null) throw new StreamError('the address is not a valid host:port');
     if (!this.#handshake.isAllowedAddress(address))
       throw new StreamError(
-        'gossip without a secret connects only to private and loopback addresses; configure a secret',
+        `gossip without a secret connects only to ${this.#context.settings.isLoopbackOnly ? '' : 'private and '}loopback addresses; configure a secret`,
       );
     if (this.#context.isStopped) throw new StreamError('this gossip member has shut down');
     let stream!: Stream;

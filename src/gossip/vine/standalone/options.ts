@@ -1,13 +1,14 @@
 /** Declares and validates the options of `Vine()`, and applies their defaults. */
 import { formatAddress, isIp, isWildcard, parseAddress } from '../../../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../../base/cluster-name.ts';
-import { bytes, describeValue, type Kind, OptionTable, text, texts } from '../../../base/option-table.ts';
+import { bytes, describeValue, flag, type Kind, OptionTable, text, texts } from '../../../base/option-table.ts';
 import type { Address, Log } from '../../../base/ports.ts';
 import { printable } from '../../../base/printable.ts';
 import { normalizeSecret } from '../../../base/secret.ts';
-import { usage } from '../../../errors.ts';
+import { type KeyvalError, usage } from '../../../errors.ts';
 import { DNS_PORT } from '../../../io/net/dns.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
+import { isLoopbackAddress, NETWORK_ADVICE } from '../../core/wire/private-address.ts';
 import { checked } from '../call-options.ts';
 import { isText } from '../keys.ts';
 
@@ -50,10 +51,15 @@ export interface VineOptions {
   /** The group's name. Members communicate only if they have the same cluster name and secret. Default: `vine`. */
   readonly cluster?: string | undefined;
   /**
-   * A shared secret that encrypts and authenticates all traffic. Default: none, in which case the vine communicates
-   * only with private and loopback addresses.
+   * A shared secret that encrypts and authenticates all traffic. Default: the environment variable
+   * KEYVAL_VINE_SECRET. Without a secret, the vine communicates only with loopback addresses.
    */
   readonly secret?: string | Uint8Array | undefined;
+  /**
+   * Lets a vine without a secret communicate with private addresses too. Anyone who connects from such an address can
+   * then read and write the map. Default: false.
+   */
+  readonly insecure?: boolean | undefined;
   /**
    * Up to four addresses (`IP` or `IP:port`) at which other members can reach this one, for example through port
    * forwarding. Default: the addresses on which the vine listens.
@@ -71,6 +77,8 @@ export interface VineSettings {
   readonly name: string | undefined;
   readonly cluster: string;
   readonly secret: Uint8Array | null;
+  /** True if the vine has neither a secret nor the `insecure` option. */
+  readonly isLoopbackOnly: boolean;
   /** The addresses to advertise. Port 0 stands for the port on which the vine listens. */
   readonly advertise: readonly Address[];
   readonly dnsServers: readonly string[];
@@ -89,6 +97,7 @@ const table = new OptionTable<VineOptions>('Vine', {
     accepts: (value) => typeof value === 'string' && CLUSTER_NAME_PATTERN.test(value),
   },
   secret: bytes,
+  insecure: flag,
   advertise: textOrTexts,
   dnsServers: texts,
   logLevel: {
@@ -104,18 +113,39 @@ const table = new OptionTable<VineOptions>('Vine', {
  * @throws KeyvalError KV_USAGE if an option is unknown or invalid.
  */
 export function settingsOf(options: VineOptions, report: (error: unknown) => void): VineSettings {
-  const { name, cluster = DEFAULT_CLUSTER, secret, dnsServers = [], logLevel = 'warn', log } = checked(table, options);
+  const {
+    name,
+    cluster = DEFAULT_CLUSTER,
+    insecure,
+    dnsServers = [],
+    logLevel = 'warn',
+    log,
+  } = checked(table, options);
+  // Deployment templates leave an unset variable empty.
+  const secret = options.secret ?? (process.env.KEYVAL_VINE_SECRET || undefined);
+  const isLoopbackOnly = secret === undefined && insecure !== true;
   const advertise = [options.advertise ?? []].flat().map((address) => ipOf('advertise', address, 0));
   if (advertise.length > ADDRESSES_MAX)
     throw usage(`Vine: advertise accepts at most ${ADDRESSES_MAX} addresses, got ${advertise.length}`);
+  if (isLoopbackOnly) for (const address of advertise) requireLoopback('Vine: advertise', address);
   return {
     name,
     cluster,
     secret: secret === undefined ? null : secretOf(secret),
+    isLoopbackOnly,
     advertise,
     dnsServers: dnsServers.map((server) => formatAddress(ipOf('dnsServers', server, DNS_PORT))),
     log: logOf(logLevel, log, report),
   };
+}
+
+/** @throws KeyvalError KV_USAGE if the host is an IP address outside the loopback range. A name is not resolved. */
+export function requireLoopback(call: string, address: Address): void {
+  if (isIp(address.host) && !isLoopbackAddress(formatAddress(address))) throw notLoopbackError(call, address.host);
+}
+
+export function notLoopbackError(call: string, address: string): KeyvalError {
+  return usage(`${call}: a vine without a secret uses only loopback addresses, got ${address}; ${NETWORK_ADVICE}`);
 }
 
 function ipOf(option: string, given: string, port: number): Address {
@@ -127,6 +157,6 @@ function ipOf(option: string, given: string, port: number): Address {
 
 function secretOf(given: string | Uint8Array): Uint8Array {
   const secret = normalizeSecret(Buffer.from(given));
-  if (secret.length === 0) throw usage('Vine: the secret is empty');
+  if (secret.length === 0) throw usage('Vine: the secret is empty; check the secret option and KEYVAL_VINE_SECRET');
   return secret;
 }

@@ -16,9 +16,10 @@ import { MulticastSearch } from '../../../node/peers/multicast-search.ts';
 import { Gossip } from '../../core/gossip.ts';
 import { ADDRESSES_MAX } from '../../core/limits.ts';
 import type { GossipListener } from '../../core/ports.ts';
+import { isLoopbackAddress } from '../../core/wire/private-address.ts';
 import { resolveSource } from '../member/resolve.ts';
 import { joinSourceOf, type ParsedAddresses } from './address-arguments.ts';
-import type { VineSettings } from './options.ts';
+import { notLoopbackError, type VineSettings } from './options.ts';
 
 const HOSTNAME_MAX = 63;
 
@@ -29,14 +30,17 @@ export class OwnMember {
   readonly #port: GossipPort;
   readonly #lookUps: ReturnType<typeof lookUpsOf>;
   readonly #searches = new Map<string, MulticastSearch>();
+  readonly #fail: (error: Error) => void;
 
-  constructor(settings: VineSettings, port: GossipPort, listener: GossipListener) {
-    const { cluster, secret, log } = settings;
+  /** @param fail Ends the vine, because a name passed to `join` leads only to addresses that it must not use. */
+  constructor(settings: VineSettings, port: GossipPort, listener: GossipListener, fail: (error: Error) => void) {
+    const { cluster, secret, isLoopbackOnly, log } = settings;
     const addresses = advertised(settings, port.address);
     const name = settings.name ?? defaultName(addresses[0] as string);
     this.address = port.address;
     this.#settings = settings;
     this.#port = port;
+    this.#fail = fail;
     this.#lookUps = lookUpsOf(settings.dnsServers);
     const ports = {
       clock: systemClock,
@@ -49,7 +53,7 @@ export class OwnMember {
       send: port.send,
       resolve: (source: string) => this.#resolve(source),
     };
-    this.gossip = new Gossip({ name, cluster, secret, addresses }, ports, listener);
+    this.gossip = new Gossip({ name, cluster, secret, isLoopbackOnly, addresses }, ports, listener);
     port.serve(this.gossip);
     if (secret !== null && isSpacedSecret(secret)) log.write('warn', SPACED_SECRET, { advice: SPACED_SECRET_ADVICE });
     if (secret !== null && isWeakSecret(secret))
@@ -83,6 +87,10 @@ export class OwnMember {
       source.kind === 'multicast'
         ? (await this.#search(source.group).addresses()).map(formatAddress)
         : await resolveSource(source, this.#lookUps);
+    if (this.#settings.isLoopbackOnly && found.length > 0 && !found.some(isLoopbackAddress)) {
+      this.#fail(notLoopbackError('join', `${text} (${found[0]})`));
+      return [];
+    }
     const { host } = this.address;
     const usable = found.filter((address) => host === '::' || address.startsWith('[') === host.includes(':'));
     if (usable.length > 0 || found.length === 0) return usable;
@@ -116,9 +124,10 @@ export class OwnMember {
   }
 }
 
-function advertised({ advertise }: VineSettings, bound: Address): string[] {
-  if (advertise.length === 0) return ownAddresses(bound).slice(0, ADDRESSES_MAX);
-  return advertise.map((address) => withPort(address, bound.port));
+function advertised({ advertise, isLoopbackOnly }: VineSettings, bound: Address): string[] {
+  if (advertise.length > 0) return advertise.map((address) => withPort(address, bound.port));
+  const own = ownAddresses(bound);
+  return isLoopbackOnly ? own.filter(isLoopbackAddress) : own.slice(0, ADDRESSES_MAX);
 }
 
 function withPort({ host, port }: Address, defaultPort: number): string {

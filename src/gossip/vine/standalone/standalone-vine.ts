@@ -1,8 +1,10 @@
 /** The object that `Vine()` returns. Its methods can be chained immediately, and take effect once the port is bound. */
 
+import { formatAddress } from '../../../base/address.ts';
 import { KeyvalError, usage } from '../../../errors.ts';
 import { openGossipPort } from '../../../io/net/gossip-port.ts';
 import { systemClock, systemTimers } from '../../../io/process/clock.ts';
+import { isLoopbackAddress } from '../../core/wire/private-address.ts';
 import { MapElections } from '../member/map-elections.ts';
 import { MemberMap } from '../member/member-map.ts';
 import { SharedVine } from '../shared-vine.ts';
@@ -14,11 +16,19 @@ import {
   parseJoinArguments,
   parseListenArguments,
 } from './address-arguments.ts';
-import { DEFAULT_CLUSTER, settingsOf, type VineOptions, type VineSettings } from './options.ts';
+import {
+  DEFAULT_CLUSTER,
+  notLoopbackError,
+  requireLoopback,
+  settingsOf,
+  type VineOptions,
+  type VineSettings,
+} from './options.ts';
 import { OwnMember } from './own-member.ts';
 
 /**
  * A vine that runs its own gossip member in this process and needs no keyval cluster. Create one with `Vine()`.
+ * To reach other machines, it needs a secret, from the `secret` option or KEYVAL_VINE_SECRET.
  *
  * @example
  * ```ts
@@ -78,7 +88,7 @@ export class StandaloneVine extends SharedVine<false> {
    * @param place In any order: a port (default: any free port), a host (default: all interfaces) and a callback that
    *   runs once the port is bound. `'host:port'` and `{ host, port }` are also accepted.
    * @throws KeyvalError KV_USAGE if an argument is invalid or the vine is already listening, or KV_CLOSED if it has
-   *   ended.
+   *   ended. Without a secret or `insecure`, a host that is not a loopback address is invalid.
    * @example
    * ```ts
    * const vine = Vine().listen(8000);
@@ -89,6 +99,7 @@ export class StandaloneVine extends SharedVine<false> {
     const { host, port, callback } = parseListenArguments(place);
     if (this.#starting !== null)
       throw usage('the vine is already listening; call listen() only once, before join() or immediately after it');
+    if (host !== null && this.#settings.isLoopbackOnly) requireLoopback('listen', { host, port });
     this.#starting = this.#start(host, port).catch((error) => this.fail(error));
     this.#callAfter(this.#starting, callback);
     return this;
@@ -103,7 +114,8 @@ export class StandaloneVine extends SharedVine<false> {
    *   callback that runs when the vine is ready. A host is an IP address, a host name, `dns:NAME`, `srv:NAME` or
    *   `multicast[:GROUP:PORT]`.
    * @throws KeyvalError KV_USAGE if an argument is invalid or multicast is used with neither the `cluster` nor the
-   *   `secret` option, or KV_CLOSED if the vine has ended.
+   *   `secret` option, or KV_CLOSED if the vine has ended. Without a secret or `insecure`, multicast and addresses other
+   *   than loopback are invalid, and a name that resolves only to such addresses ends the vine with an `error` event.
    * @example
    * ```ts
    * const vine = Vine().listen(8000).join(['10.0.0.2', '10.0.0.3']);
@@ -113,13 +125,17 @@ export class StandaloneVine extends SharedVine<false> {
     this.throwIfEnded();
     const addresses = parseJoinArguments(place);
     const sources = addresses.hosts.map((host) => joinSourceOf(host));
-    const { cluster, secret } = this.#settings;
+    const { cluster, secret, isLoopbackOnly } = this.#settings;
     // Unrelated groups with the default settings must not merge (V10).
     const isAnonymous = cluster === DEFAULT_CLUSTER && secret === null;
     if (isAnonymous && sources.some(({ kind }) => kind === 'multicast'))
       throw usage(
         "join('multicast') requires Vine({ cluster }) or Vine({ secret }); otherwise unrelated applications on this network would merge their maps",
       );
+    for (const source of isLoopbackOnly ? sources : []) {
+      if (source.kind === 'multicast') throw notLoopbackError('join', source.text);
+      if (source.kind === 'address') requireLoopback('join', source.address);
+    }
     if (this.#member === null) this.#earlyJoins.push(addresses);
     else this.#member.join(addresses);
     systemTimers.atTurnEnd(() => this.#listenIfJoining());
@@ -168,7 +184,14 @@ export class StandaloneVine extends SharedVine<false> {
   }
 
   async #start(host: string | null, port: number): Promise<void> {
-    const member = new OwnMember(this.#settings, await openGossipPort(host, port), this.#map);
+    const bound = await openGossipPort(host, port);
+    if (host !== null && this.#settings.isLoopbackOnly && !isLoopbackAddress(formatAddress(bound.address))) {
+      await bound.close();
+      throw notLoopbackError('listen', `${host} (${bound.address.host})`);
+    }
+    const member = new OwnMember(this.#settings, bound, this.#map, (error) => {
+      if (this.#ending === null) this.fail(error);
+    });
     this.#member = member;
     for (const addresses of this.#earlyJoins.splice(0)) member.join(addresses);
     this.#map.attach(member.gossip);

@@ -16,8 +16,8 @@ export interface Program {
   readonly exitCode: Promise<number | null>;
 }
 
-/** Starts an ES module on one host. */
-export type Host = (source: string) => Program;
+/** Starts an ES module on one host, with additional environment variables. */
+export type Host = (source: string, variables?: NodeJS.ProcessEnv) => Program;
 
 function inside({ pid }: ChildProcess): string[] {
   return ['--target', `${pid}`, '--user', '--net', '--preserve-credentials'];
@@ -40,12 +40,12 @@ export async function twoHosts(t: ExecutionContext, cwd: string, one: string, ot
     `ip link set lo up; ip address add ${address} dev eth0; ip link set eth0 up; until ip link show eth0 | grep -q 'state UP'; do sleep 0.05; done`;
   await sh(first, `ip link add name eth0 type veth peer name eth0 netns ${second.pid}`);
   await Promise.all([sh(first, up(one)), sh(second, up(other))]);
-  return [(source) => start(t, first, cwd, source), (source) => start(t, second, cwd, source)];
+  return [(...program) => start(t, first, cwd, ...program), (...program) => start(t, second, cwd, ...program)];
 }
 
-function start(t: ExecutionContext, host: ChildProcess, cwd: string, source: string): Program {
+function start(t: ExecutionContext, host: ChildProcess, cwd: string, source: string, variables = {}): Program {
   const child = spawn('nsenter', [...inside(host), process.execPath, '--input-type=module', '-e', source], {
-    env,
+    env: { ...env, ...variables },
     cwd,
   });
   const program = { stdout: '', stderr: '', exitCode: once(child, 'close').then(([code]) => code) };
