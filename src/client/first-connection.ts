@@ -9,14 +9,15 @@ import { toPublicError } from './requests/error-classification.ts';
 const CHECK_MS = 10;
 
 /**
- * Resolves when any node has accepted the client's handshake. On failure, it closes the client before it throws.
+ * Resolves when a node of the chosen cluster has accepted the client's handshake. On failure, it closes the client before
+ * it throws.
  *
  * With `startOffline`, it also resolves when all endpoints have failed, or have not replied for as long as a failover
  * takes. The client then knows that the cluster is down, so its first calls can already fail fast.
  * @param isOptional If true, the call resolves instead of throwing if the cluster is down, and the client continues to
  *   connect.
- * @throws KeyvalError the handshake error if all nodes reject the client; KV_UNREACHABLE after `connectTimeoutMs`;
- *   KV_ABORTED if the signal aborts.
+ * @throws KeyvalError the handshake error if all nodes reject the client; KV_WRONG_CLUSTER if the endpoints lead to
+ *   separate clusters without a majority; KV_UNREACHABLE after `connectTimeoutMs`; KV_ABORTED if the signal aborts.
  */
 export async function waitForFirstConnection<V>(
   client: Client<V>,
@@ -41,6 +42,7 @@ export async function waitForFirstConnection<V>(
     };
     const onStatus = (event: StatusEvent): void => {
       if (event.state === 'connected') return settle(null);
+      if (dispatcher.survey.conflict !== null) return settle(dispatcher.survey.conflict);
       // A stopping node also refuses the handshake.
       if (event.state !== 'refused' || (isOptional && event.error?.retryable)) return;
       refused.add(event.endpoint);
@@ -53,9 +55,11 @@ export async function waitForFirstConnection<V>(
       else check = timers.after(CHECK_MS, onCheck);
     };
     let check = startOffline ? timers.after(CHECK_MS, onCheck) : null;
-    const timer = isOptional
-      ? timers.after(Math.min(connectTimeoutMs, OUTAGE_MS), () => settle(null))
-      : timers.after(connectTimeoutMs, () => settle(dispatcher.unreachableError('. Start one with: keyval-node')));
+    const timer = timers.after(isOptional ? Math.min(connectTimeoutMs, OUTAGE_MS) : connectTimeoutMs, () => {
+      // If a login is waiting only for silent endpoints, this settles the promise first.
+      dispatcher.survey.stopWaiting();
+      settle(isOptional ? null : dispatcher.unreachableError('. Start one with: keyval-node'));
+    });
     client.on('status', onStatus);
     signal?.addEventListener('abort', onAbort);
     if (signal?.aborted) onAbort();

@@ -1,9 +1,10 @@
 /**
- * Finds out whether the endpoints passed to `connect` lead to separate clusters (R25). A client uses the cluster that
- * replies first, so two clients with such a list can hold the same exclusive lock.
+ * Finds out whether the endpoints passed to `connect` lead to separate clusters (R25), and chooses among them,
+ * because two clients that use different clusters can hold the same exclusive lock.
  *
- * The survey records the logins that the client makes anyway. It adds one login, a probe, only at an endpoint that is
- * not a member's address and has neither named its cluster nor rejected the client.
+ * The survey records the logins that the client makes anyway, and holds the first ones back until it has chosen. Later,
+ * it adds one login, a probe, only at an endpoint that is not a member's address and has neither named its cluster nor
+ * rejected the client.
  */
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -13,6 +14,8 @@ import { type ConnectionParts, NodeConnection } from './node-connection.ts';
 /** The delay of a client's probes. It spares short-lived clients, and lets the first logins make probes unnecessary. */
 const PROBE_DELAY_MS = 1000;
 const PROBE_TIMEOUT_MS = 1000;
+/** How long the choice waits for silent endpoints, from the first login. */
+const CHOICE_WAIT_MS = 1000;
 
 export interface ClusterIdentity {
   /** Empty if the node had no cluster at the login. */
@@ -29,6 +32,8 @@ export interface SurveyResult {
 }
 
 export class EndpointSurvey {
+  /** The error with which logins are rejected while the endpoints disagree and no cluster has a majority. */
+  conflict: KeyvalError | null = null;
   readonly #endpoints: readonly string[];
   readonly #parts: ConnectionParts;
   readonly #currentCluster: () => ClusterIdentity;
@@ -39,11 +44,108 @@ export class EndpointSurvey {
   #timer: TimerHandle | null = null;
   /** True once the probes have started or the client has closed. */
   #isSpent = false;
+  /** The endpoints whose first login the choice still waits for. Null unless a cluster is being chosen. */
+  #awaited: Set<string> | null = null;
+  /** The functions that resume the logins that wait for the choice, by endpoint. */
+  readonly #held: Map<string, () => void> = new Map();
+  #preferredId = '';
+  #choiceTimer: TimerHandle | null = null;
 
   constructor(endpoints: readonly string[], parts: ConnectionParts, currentCluster: () => ClusterIdentity) {
     this.#endpoints = endpoints;
     this.#parts = parts;
     this.#currentCluster = currentCluster;
+  }
+
+  /**
+   * Makes the client's first logins wait until a cluster has been chosen. Call it before the first login.
+   * @param preferredId A cluster that wins without a majority, because another session of the client already uses it.
+   */
+  startChoice(preferredId = ''): void {
+    if (this.#endpoints.length > 1) this.#awaited = new Set(this.#endpoints);
+    this.#preferredId = preferredId;
+  }
+
+  get isChoosing(): boolean {
+    return this.#awaited !== null;
+  }
+
+  /** Calls `resume`, possibly immediately, when a cluster has been chosen or there is a `conflict`. */
+  hold(endpoint: string, resume: () => void): void {
+    this.#held.set(endpoint, resume);
+    this.#awaited?.delete(endpoint);
+    this.#choose();
+    if (!this.isChoosing || this.#choiceTimer !== null) return;
+    this.#choiceTimer = this.#parts.ports.timers.after(CHOICE_WAIT_MS, () => this.stopWaiting());
+    this.#choiceTimer.keepProcess?.(false);
+  }
+
+  /** Forgets a held login whose connection has been closed. Its cluster still counts until a new attempt fails. */
+  dropHeld(endpoint: string): void {
+    this.#held.delete(endpoint);
+  }
+
+  /** Leaves an endpoint out of the choice until its next login, because a round of connection attempts has failed. */
+  onUnreachable(endpoint: string): void {
+    if (this.#awaited === null) return;
+    this.#awaited.delete(endpoint);
+    if (isCluster(this.#outcomes.get(endpoint))) this.#outcomes.delete(endpoint);
+    this.#choose();
+  }
+
+  /** Chooses without the silent endpoints, unless all have been silent. */
+  stopWaiting(): void {
+    if (this.#choiceTimer === null) return;
+    this.#awaited?.clear();
+    this.#choose();
+  }
+
+  /** Resumes the held logins if the outstanding replies cannot change the outcome. */
+  #choose(): void {
+    if (this.#awaited === null || this.#held.size === 0) return;
+    const votes = this.#votes(this.#awaited);
+    const named = votes.filter((vote) => vote !== null);
+    const winner =
+      named.find(({ id }) => id !== '' && id === this.#preferredId) ??
+      named.find((one) => 2 * named.filter((other) => isSameCluster(one, other)).length > votes.length);
+    let first: string | undefined;
+    if (winner !== undefined) {
+      // The client rejects other clusters only once it is connected to the winner.
+      const isWinner = (outcome?: ClusterIdentity | KeyvalError): boolean =>
+        isCluster(outcome) && isSameCluster(outcome, winner);
+      first = [...this.#held.keys()].find((endpoint) => isWinner(this.#outcomes.get(endpoint)));
+      if (first === undefined) return;
+    } else if (votes.length > 1 && votes.includes(null)) return; // A single vote cannot disagree with any other.
+    const problem = winner === undefined ? separateClustersText(this.result()) : null;
+    this.conflict = problem === null ? null : new KeyvalError('KV_WRONG_CLUSTER', problem);
+    if (this.conflict === null) {
+      this.#awaited = null;
+      this.#choiceTimer?.cancel();
+    }
+    if (first !== undefined) this.#held.get(first)?.();
+    for (const resume of this.#held.values()) resume();
+  }
+
+  /**
+   * Returns the cluster of each endpoint that has one, and null for each endpoint that is still awaited. A member needs
+   * no login if a node that was reached at its own address lists it, and no other login contradicts that list.
+   */
+  #votes(awaited: ReadonlySet<string>): (ClusterIdentity | null)[] {
+    const logins = new Map(
+      [...this.#outcomes].filter((entry): entry is [string, ClusterIdentity] => isCluster(entry[1])),
+    );
+    const lists = [...logins].flatMap(([endpoint, cluster]) =>
+      cluster.members.includes(endpoint) &&
+      cluster.members.every((member) => isSameCluster(cluster, logins.get(member) ?? cluster))
+        ? [cluster]
+        : [],
+    );
+    return this.#endpoints.flatMap(
+      (endpoint) =>
+        logins.get(endpoint) ??
+        lists.find(({ members }) => members.includes(endpoint)) ??
+        (awaited.has(endpoint) ? [null] : []),
+    );
   }
 
   onWelcome(endpoint: string, { clusterId, table }: Welcome): void {
@@ -138,8 +240,10 @@ export class EndpointSurvey {
     return { clusters: clusters.filter(isCluster), unidentified };
   }
 
-  /** Cancels the scheduled and the pending probes. */
+  /** Cancels the choice, and the scheduled and the pending probes. */
   stop(): void {
+    this.#choiceTimer?.cancel();
+    this.#awaited = null;
     this.#isSpent = true;
     this.#timer?.cancel();
     for (const end of this.#probes) end();
@@ -165,7 +269,7 @@ export function separateClustersText({ clusters }: SurveyResult): string | null 
   if (clusters.length < 2) return null;
   return (
     `the endpoints lead to ${clusters.length} separate clusters: ${clusters.map(clusterText).join('; ')}. ` +
-    'Each client uses the one that replies first, so clients can see different keys and hold the same lock. ' +
+    'Clients that use different ones see different keys and can hold the same lock. ' +
     'List the endpoints of only one cluster, or let the other nodes join it after moving their state directories aside, which leaves their keys behind'
   );
 }

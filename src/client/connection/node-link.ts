@@ -32,6 +32,7 @@ import { Backoff, withTimeout } from '../../waiting.ts';
 import type { UserLogin } from '../input/user-login.ts';
 import type { RenewalHost } from '../renewal/work.ts';
 import type { Operation } from '../requests/operation.ts';
+import type { EndpointSurvey } from './endpoint-survey.ts';
 import { type FailedRoute, MemberRoutes, RouteSearch, type SearchPlan } from './member-routes.ts';
 import {
   brokenConnection,
@@ -89,6 +90,8 @@ export class NodeLink implements ConnectionReader {
   #connection: NodeConnection | null = null;
   #queue: WriterQueue | null = null;
   #search: RouteSearch | null = null;
+  /** A connection that has logged in, and waits until the client has chosen its cluster. */
+  #held: NodeConnection | null = null;
   /** The number of rounds of connection attempts that have yet to fail for `isStillDown`. */
   #roundsToConfirm = 0;
   /** True if the current search started before a pause of the process. */
@@ -165,13 +168,46 @@ export class NodeLink implements ConnectionReader {
   }
 
   #connect(): void {
+    const { survey } = this.#owner;
     const isSeed = !this.#owner.isMember(this);
     this.#startSearch({
       nextRoute: isSeed ? this.routes.seedRound() : this.routes.round(),
       check: (route, welcome) => this.#check(route, welcome, isSeed),
-      onFound: (connection, welcome) => this.#onConnected(connection, welcome),
-      onFailed: (failures) => this.#onUnreachable(failures),
+      onFound: (connection, welcome) =>
+        survey.isChoosing ? this.#hold(connection, welcome) : this.#onConnected(connection, welcome),
+      onFailed: (failures) => {
+        this.#onUnreachable(failures);
+        survey.onUnreachable(this.endpoint);
+      },
     });
+  }
+
+  /** Leaves a connection unused until the client has chosen its cluster. Any frame outdates the login. */
+  #hold(connection: NodeConnection, welcome: Welcome): void {
+    const retry = (): boolean => {
+      this.#onUnreachable([]);
+      return false;
+    };
+    this.#stopSearch();
+    this.#held = connection;
+    this.lastError = null;
+    connection.reader = { onData: () => undefined, onFrame: retry, onBadLength: retry, onEnded: retry };
+    this.#owner.survey.hold(this.endpoint, () => this.#resume(connection, welcome));
+  }
+
+  #resume(connection: NodeConnection, welcome: Welcome): void {
+    const { survey } = this.#owner;
+    const { route } = connection;
+    try {
+      if (survey.conflict !== null) throw survey.conflict;
+      this.#check(route, welcome, true);
+    } catch (error) {
+      if (!(error instanceof KeyvalError)) throw error;
+      return this.#onUnreachable([{ route, error, kind: 'refused', clusterId: welcome.clusterId }]);
+    }
+    this.#held = null;
+    survey.dropHeld(this.endpoint);
+    this.#onConnected(connection, welcome);
   }
 
   #startSearch(plan: SearchPlan): void {
@@ -185,6 +221,10 @@ export class NodeLink implements ConnectionReader {
     this.#search?.cancel();
     this.#search = null;
     this.#isSearchOutdated = false;
+    if (this.#held === null) return;
+    this.#held.abandon();
+    this.#held = null;
+    this.#owner.survey.dropHeld(this.endpoint);
   }
 
   #after(ms: number, run: () => void): void {
@@ -466,6 +506,7 @@ export class NodeLink implements ConnectionReader {
  * The interface through which a `NodeLink`, the client's link to one node, queries its dispatcher and reports events.
  */
 export interface LinkOwner {
+  readonly survey: EndpointSurvey;
   /** Returns true if the link's address is in the routing table. */
   isMember(link: NodeLink): boolean;
   /** Returns true if the application passed `endpoint` to `connect`. */

@@ -85,9 +85,9 @@ export class NodeEnd {
   }
 
   /** Consumes the client's HELO and accepts the login. */
-  async welcome(table: TableParts, clusterId = 'c1'): Promise<void> {
+  async welcome(table: TableParts, clusterId = 'c1', address: string = this.#endpoint): Promise<void> {
     this.asked();
-    const node = bytes(number(6, 7), text8(clusterId), text8(this.#endpoint), text8(''), number(4, 0));
+    const node = bytes(number(6, 7), text8(clusterId), text8(address), text8(''), number(4, 0));
     const head = bytes(number(2, PROTOCOL_VERSION), new Uint8Array(8).fill(1), new Uint8Array(32));
     await this.say(op.WLCM, 0, head, tableBody(table), node);
   }
