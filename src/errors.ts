@@ -130,7 +130,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     error,
-    'The node belongs to a different cluster; check --cluster. As a warning, the endpoints lead to separate clusters; list those of only one.',
+    'The node belongs to a different cluster; check --cluster. If the endpoints lead to separate clusters, list those of only one.',
   ),
   KV_UNAUTHORIZED: row(
     9,

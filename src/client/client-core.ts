@@ -183,6 +183,7 @@ export class ClientCore<V> {
   #openRelated<T>(settings: ClientSettings<T>, shared: SharedParts): ClientCore<T> {
     const session = this.#createSession(settings, { ...shared, flows: this.flows });
     session.#client.on('warning', this.warn);
+    session.dispatcher.survey.startChoice(this.dispatcher.clusterId);
     return session;
   }
 

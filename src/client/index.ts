@@ -23,8 +23,9 @@ import {
 import { RenewalThread } from './renewal/thread.ts';
 
 /**
- * Connects to a cluster and returns a client as soon as one node has accepted the connection. The client discovers the
- * other nodes automatically. With `startOffline`, it also returns a client while the cluster is down.
+ * Connects to a cluster and returns a client, which discovers the other nodes automatically. With `startOffline`, it also
+ * returns a client while the cluster is down. If the endpoints lead to separate clusters, it uses that of their majority,
+ * and fails with KV_WRONG_CLUSTER if there is none.
  *
  * Without `host` or `port`, it connects to the nodes in the environment variable KEYVAL_ENDPOINTS, or else to
  * 127.0.0.1:6234. Values are strings unless you set `codec`.
@@ -119,11 +120,15 @@ export function systemSettings<V>(
   return clientSettings(endpoints, options, `${hostname()}:${process.pid}`);
 }
 
-/** Creates a client that uses real sockets. It starts to connect immediately. */
-export function systemClient<V>(settings: ClientSettings<V>): Client<V> {
+/**
+ * Creates a client that uses real sockets. It starts to connect immediately.
+ * @param acceptsAnyCluster If true, the client uses the cluster that replies first, instead of that of the majority.
+ */
+export function systemClient<V>(settings: ClientSettings<V>, { acceptsAnyCluster = false } = {}): Client<V> {
   if (settings.tls !== null) loadTls(settings.tls);
   const client = new Client<V>(settings, systemPorts());
   client.dispatcher.checksEndpoints = true;
+  if (!acceptsAnyCluster) client.dispatcher.survey.startChoice();
   return client;
 }
 

@@ -93,6 +93,7 @@ export class Renewal {
     const members = router.links.flatMap((link) => link.routes.directEndpoint ?? []);
     const work = {
       endpoints: [...new Set([...members, ...endpoints])],
+      clusterId: dispatcher.clusterId,
       // Byte arrays are copied, because posting a view to a worker would clone the entire underlying buffer, including
       // unrelated data.
       login: {

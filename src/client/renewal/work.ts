@@ -7,6 +7,8 @@ import type { PulseCells } from './pulse.ts';
 /** Everything that the renewal thread needs to renew the leases of one client. */
 export interface RenewalWork {
   readonly endpoints: readonly string[];
+  /** The cluster that the client uses. Some of the endpoints may lead to another. */
+  readonly clusterId: string;
   readonly login: LinkOptions;
   readonly session: Uint8Array;
   readonly leaseMs: number;

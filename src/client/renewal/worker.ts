@@ -28,7 +28,7 @@ const renewers = new Map<number, Renewer>();
 
 function createRenewer(
   client: number,
-  { endpoints, login, session, leaseMs, hangBudgetMs, leases, pulse }: RenewalWork,
+  { endpoints, clusterId, login, session, leaseMs, hangBudgetMs, leases, pulse }: RenewalWork,
 ): Renewer {
   const ignore = (): void => undefined;
   const events = {
@@ -41,6 +41,7 @@ function createRenewer(
       parentPort?.postMessage({ client, partition, token } satisfies LockBrokenNotice),
   };
   const dispatcher = new Dispatcher(endpoints, ports, login, leaseMs, bufferCodec, events);
+  dispatcher.survey.startChoice(clusterId);
   dispatcher.session.id.set(session);
   const board = new LeaseBoard(leases, originMs);
   return new Renewer({ dispatcher, board, pulse: new Pulse(pulse, originMs), hangBudgetMs });

@@ -208,6 +208,11 @@ export class Dispatcher implements LinkOwner {
     return [...this.#links];
   }
 
+  /** The ID of the cluster that the client uses. Empty until it is known. */
+  get clusterId(): string {
+    return this.#clusterId;
+  }
+
   /** Returns an error that lists why each node is unreachable, followed by `advice`. */
   unreachableError(advice: string): KeyvalError {
     return this.#links.unreachableError(advice);

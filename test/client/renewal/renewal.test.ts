@@ -404,3 +404,8 @@ test('a notice from the renewal thread ends a stall of the main thread, but does
   await world.rest();
   t.like(losses, [{ cause: 'hang' }]);
 });
+
+test('the renewal thread is told which cluster the client uses', async (t) => {
+  const { thread } = await holder();
+  t.is(thread.work.clusterId, 'c1');
+});
