@@ -72,8 +72,9 @@ test('a hold that is not a number is explained with the version of a release', a
   t.regex(stderr, /such as 9 for release 0\.5\.0\), got '0\.4\.0'/);
 });
 
-test('backup, restore and cluster status note endpoints that lead to separate clusters', async (t) => {
-  const endpoints = (await Promise.all([readyNode(t), readyNode(t)])).map(({ address }) => address).join();
+test('backup, restore and cluster status note an endpoint that leads to another cluster than the majority', async (t) => {
+  const [one, other] = await Promise.all([readyNode(t), readyNode(t)]);
+  const endpoints = [one.address, one.address.replace('127.0.0.1', 'localhost'), other.address].join();
   const file = join(folderFor(t), 'all.kvb');
   for (const args of [
     ['backup', file],

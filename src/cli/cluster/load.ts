@@ -5,6 +5,7 @@ import { printResult } from '../shared/output.ts';
 
 export const loadAction: Action = {
   name: 'load',
+  acceptsAnyCluster: true,
   synopsis: 'load [--accept-loss]',
   summary:
     'load the partitions that have no primary from the durable store, without waiting for replace-after. With --accept-loss, load them even if the best stored copy is outdated, damaged or missing',

@@ -7,6 +7,7 @@ import { orDash } from './text.ts';
 
 export const membersAction: Action = {
   name: 'members',
+  acceptsAnyCluster: true,
   synopsis: 'members',
   summary: 'list the members with their slot, zone, health and partition counts, oldest first',
   async run({ client, format }) {

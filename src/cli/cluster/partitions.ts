@@ -7,6 +7,7 @@ import { orDash, timestampText, toMemberAddress } from './text.ts';
 
 export const partitionsAction: Action = {
   name: 'partitions',
+  acceptsAnyCluster: true,
   synopsis: 'partitions [--of ADDRESS] [--lost]',
   summary: 'list the partitions with their primary, in-sync replicas and target replicas',
   options: ['of', 'lost'],

@@ -10,6 +10,7 @@ import { toMemberAddress } from './text.ts';
 
 export const recoverAction: Action = {
   name: 'recover',
+  acceptsAnyCluster: true,
   synopsis: 'recover [ADDRESS] [--yes]',
   summary:
     'make one node the only Raft voter after a majority of the voters is permanently lost. The default is the node with the most recent Raft log. Without --yes, only show what would happen',

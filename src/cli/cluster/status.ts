@@ -26,6 +26,7 @@ import { warningsText } from './warnings-text.ts';
 
 export const statusAction: Action = {
   name: 'status',
+  acceptsAnyCluster: true,
   synopsis: 'status',
   summary:
     'show the commander (Raft leader), the health of members and partitions, and how many node failures the cluster tolerates. The exit code is 5 if some partitions do not accept writes',

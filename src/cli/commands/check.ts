@@ -4,7 +4,7 @@ import type { PartitionCheck } from '../../client/bulk/check.ts';
 import { ExitCode } from '../../errors.ts';
 import { splitCheckReason } from '../../protocol/error-texts.ts';
 import type { Command } from '../shared/command.ts';
-import { withClient } from '../shared/connection.ts';
+import { withAnyCluster } from '../shared/connection.ts';
 import { type Document, printResults } from '../shared/output.ts';
 import { unlessReaderGone } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
@@ -24,7 +24,7 @@ The exit code is 0 if all replicas match, 1 if some differ, and 5 if some could 
   ],
   async run({ values, format }) {
     const checks: PartitionCheck[] = [];
-    await withClient(values, async (client) => {
+    await withAnyCluster(values, async (client) => {
       for await (const one of client.check()) checks.push(one);
     });
     const { same, differs, unknown } = byVerdict(checks);

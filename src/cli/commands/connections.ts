@@ -5,7 +5,7 @@ import { bytesText } from '../../base/quantities.ts';
 import type { NodeConnections } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { withClient } from '../shared/connection.ts';
+import { withAnyCluster } from '../shared/connection.ts';
 import { printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { durationText, fittedTable, joinParagraphs } from '../shared/table.ts';
@@ -40,7 +40,7 @@ export const connections: Command = {
     ['keyval connections --output ndjson', 'print one JSON object per connection'],
   ],
   async run({ values, format }) {
-    const found = await withClient(values, (client) => client.connections());
+    const found = await withAnyCluster(values, (client) => client.connections());
     const lines = found.flatMap((node) =>
       node.connections.map((connection) => ({ endpoint: node.endpoint, ...connection })),
     );

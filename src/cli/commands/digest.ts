@@ -1,6 +1,6 @@
 /** `keyval digest` prints the SHA-256 hash of a value without downloading the value. */
 import type { Command } from '../shared/command.ts';
-import { withClient } from '../shared/connection.ts';
+import { withAnyCluster } from '../shared/connection.ts';
 import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
 
@@ -16,7 +16,7 @@ export const digest: Command = {
   ],
   async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
-    const found = await withClient(values, (client) => client.digest(key));
+    const found = await withAnyCluster(values, (client) => client.digest(key));
     if (found === null) throw keyNotFound([operand]);
     const { sha256, length, revision } = found;
     await printResult(format, { ...keyField(key), sha256, bytes: length, revision: `${revision}` }, sha256);

@@ -2,7 +2,7 @@
 import type { KeyLocation } from '../../client/admin/locate.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { withClient } from '../shared/connection.ts';
+import { withAnyCluster } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions } from '../shared/key.ts';
 import { printReport } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
@@ -20,7 +20,7 @@ export const locate: Command = {
   ],
   async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
-    const location = await withClient(values, (client) => client.locate(key));
+    const location = await withAnyCluster(values, (client) => client.locate(key));
     await printReport(format, { ...keyField(key), ...location }, locationText(location));
     return location.primary === null || location.stale ? ExitCode.noQuorum : ExitCode.ok;
   },

@@ -2,7 +2,7 @@
 import type { NodeStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { type BytesClient, withClient } from '../shared/connection.ts';
+import { type BytesClient, withAnyCluster } from '../shared/connection.ts';
 import { printResults } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
 
@@ -27,7 +27,7 @@ export const ping: Command = {
   options: {},
   examples: [['keyval ping', 'check that every node is reachable']],
   async run({ values, format }) {
-    const pongs = await withClient(values, pingAll);
+    const pongs = await withAnyCluster(values, pingAll);
     await printResults(format, { document: { nodes: pongs }, lines: pongs, text: table(pongs.map(rowOf)) });
     return pongs.every(({ error }) => error === null) ? ExitCode.ok : ExitCode.error;
   },

@@ -40,7 +40,7 @@ export const status: Command = {
     ['keyval status --hot', 'show the most frequently read keys'],
   ],
   async run({ values, format }) {
-    await using client = await openClient(values);
+    await using client = await openClient(values, { acceptsAnyCluster: true });
     const { survey } = client.dispatcher;
     const probed = survey.probe({ isAwaited: true });
     const [found, views] = await Promise.all([client.status(), client.admin().views(), probed]);

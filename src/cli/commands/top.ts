@@ -6,7 +6,7 @@ import { ExitCode } from '../../errors.ts';
 import { TOP_DURATION_MS, TOP_KINDS, TOP_LIMIT, TOP_ORDERS, type TopCounts } from '../../protocol/top-facts.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
+import { withAnyCluster } from '../shared/connection.ts';
 import { bytesField, oneLine, printResults } from '../shared/output.ts';
 import { joinParagraphs, shortened, table } from '../shared/table.ts';
 
@@ -34,7 +34,7 @@ export const top: Command = {
       limit: values.integerInRange('limit', 1, TOP_LIMIT.max) ?? TOP_LIMIT.default,
       replyMs: values.durationMs('timeout') ?? REPLY_MS,
     };
-    const found = await withClient(values, ({ dispatcher }) => sampleCluster(dispatcher, options));
+    const found = await withAnyCluster(values, ({ dispatcher }) => sampleCluster(dispatcher, options));
     const { durationMs, users, clients, missing } = found;
     const keys = found.keys.map(({ key64, ...row }) => ({
       ...bytesField('key', Buffer.from(key64, 'base64')),

@@ -8,7 +8,7 @@ import { ExitCode } from '../../errors.ts';
 import { quotaTable } from '../policy/quota-table.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
+import { withAnyCluster } from '../shared/connection.ts';
 import { keyOf } from '../shared/key.ts';
 import { oneLine, printReport } from '../shared/output.ts';
 import { quoteForShell } from '../shared/shell.ts';
@@ -39,7 +39,7 @@ export const usage: Command = {
     const bytes = delimiters === undefined ? undefined : Buffer.from(delimiters);
     if (operand.endsWith('*')) note('PREFIX is not a pattern, so its * matches only a literal *');
     if (operand.includes('\\x')) note('PREFIX has no escapes; pass binary bytes with --base64-key');
-    const document = await withClient(values, async (client) => {
+    const document = await withAnyCluster(values, async (client) => {
       const found = await client.admin().usage(prefix, bytes);
       return usageDocument(found, limit, await quotasOfUsage(client.admin(), found));
     });

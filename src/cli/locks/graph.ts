@@ -21,6 +21,7 @@ import { errorLines, keyText, missingDocument, missingLines, shownText, timeText
 
 export const graphAction: Action = {
   name: 'graph',
+  acceptsAnyCluster: true,
   synopsis: 'graph [--dot]',
   summary:
     'show the wait-for graph and mark its cycles (possible deadlocks). The exit code is 1 if the graph is incomplete or a node does not reply',

@@ -20,6 +20,7 @@ import {
 
 export const lsAction: Action = {
   name: 'ls',
+  acceptsAnyCluster: true,
   synopsis: 'ls [--prefix P] [--search TEXT] [--limit N]',
   summary:
     'list the held locks, sorted by number of waiters and then by time held. The exit code is 1 if some nodes or partitions do not reply, or if the search is incomplete',

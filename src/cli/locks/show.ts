@@ -26,6 +26,7 @@ import {
 
 export const showAction: Action = {
   name: 'show',
+  acceptsAnyCluster: true,
   synopsis: 'show KEY',
   summary:
     'show the holders of a lock, its queue of waiters, and how previous holders lost it. The exit code is 3 if the lock is not held',
@@ -41,6 +42,7 @@ export const showAction: Action = {
 
 export const whyAction: Action = {
   name: 'why',
+  acceptsAnyCluster: true,
   synopsis: 'why KEY',
   summary: 'show which holders recently lost the lock and why, newest first. The exit code is 3 if no loss is recorded',
   options: ['base64-key'],

@@ -29,6 +29,8 @@ export interface Action {
   readonly options?: readonly string[];
   readonly takesOperand?: boolean;
   readonly takesSecond?: boolean;
+  /** True if the action diagnoses or recovers a cluster, so that it also runs if the endpoints lead to several. */
+  readonly acceptsAnyCluster?: boolean;
   /**
    * Validates the arguments before the client connects to the cluster.
    * @throws KeyvalError KV_USAGE if they are invalid.
@@ -43,7 +45,7 @@ export type ActionDefinition = Omit<Action, 'run'>;
 
 /** Connects to the cluster, runs `action` and returns its exit code. */
 export async function runAction(action: Action, context: Omit<ActionContext, 'client'>): Promise<number> {
-  await using client = await openClient(context.values);
+  await using client = await openClient(context.values, { acceptsAnyCluster: action.acceptsAnyCluster === true });
   return (await action.run({ ...context, client })) ?? ExitCode.ok;
 }
 

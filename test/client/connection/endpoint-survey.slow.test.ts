@@ -1,4 +1,4 @@
-/** Tests with real nodes and sockets that clients and `keyval status` report separate clusters, and nothing else. */
+/** Tests with real nodes and sockets that clients and commands reject or report separate clusters, and nothing else. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
@@ -46,6 +46,41 @@ test.serial('a client with the WebSocket URLs of separate clusters warns, and re
   t.true(warning.message.includes(` at ${urls[1]}`));
   await t.notThrowsAsync(kv.put('billing', 'done', { fence: lock }));
 });
+
+test.serial('connect fails if its endpoints lead to separate clusters without a majority', async (t) => {
+  const addresses = (await Promise.all([readyNode(t), readyNode(t)])).map(({ address }) => address);
+  const message = /^the endpoints lead to 2 separate clusters: .* List the endpoints of only one cluster/;
+  for (const startOffline of [false, true])
+    await t.throwsAsync(connect(addresses, { startOffline }), { code: 'KV_WRONG_CLUSTER', message });
+});
+
+test.serial('all sessions of a client use the cluster of the majority', async (t) => {
+  const [one, foreign] = await Promise.all([readyNode(t), readyNode(t)]);
+  // The foreign node has the shortest route, so it tends to reply first.
+  const aliases = await Promise.all([listen(t, one.address), listen(t, one.address)]);
+  await using kv = await connect([foreign, ...aliases].map(({ address }) => address));
+  await using direct = await connect(one.address);
+  kv.on('warning', () => undefined);
+  for (const leaseMs of [20_000, 21_000, 22_000]) {
+    await using lock = await kv.lock(`billing-${leaseMs}`, { leaseMs });
+    t.is(await direct.tryLock(lock.key), null);
+  }
+});
+
+test.serial(
+  'only the commands that diagnose or recover a cluster run on separate clusters without a majority',
+  async (t) => {
+    const endpoints = (await Promise.all([readyNode(t), readyNode(t)])).map(({ address }) => address).join();
+    const run = (command: string) => keyval(t, endpoints, [...command.split(' '), '--direct-routing', 'on']);
+    for (const command of ['ping', 'cluster status', 'locks ls']) t.like(await run(command), { code: 0 }, command);
+    t.regex((await run('cluster recover')).stderr, /no reachable node has cluster state on disk/);
+    for (const command of ['put k v', 'cluster settings min=1']) {
+      const { code, stderr } = await run(command);
+      t.is(code, 1, command);
+      t.regex(unwrapped(stderr), /2 separate clusters/);
+    }
+  },
+);
 
 test.serial('a probe of a silent endpoint does not keep the process alive', async (t) => {
   const [node, silent] = await Promise.all([readyNode(t), listen(t)]);
