@@ -27,6 +27,8 @@ const OPTION_NAMES = [
 const OTHER_USES = [
   // `keyval lock` sets these for its job.
   /^KEYVAL_(?:FENCE|LOCK_KEY|LOCK_JOB|LOCK_ENV_\d*|PERIOD|SLOT)=/,
+  // A standalone vine on the same machine reads this.
+  /^KEYVAL_VINE_SECRET=/,
   // Launchers, the Debian package, the tools and the tests use these.
   /^KEYVAL_(?:ADDRESS_SECONDS|EXIT_WITH_PARENT|READY_SECONDS|RESTARTED|SKIP_BUILD|LOADGEN_SKIP_LOCK|RUN|URL)=/,
   // Kubernetes and Docker links inject these for a service named keyval or keyval-something.

@@ -67,3 +67,7 @@ test('keyval-node warns about an unknown variable without its value, and keeps i
   await node.logged('serving');
   t.notRegex(node.stdout, /hunter2/);
 });
+
+test('a node does not report the secret of a standalone vine as an unknown variable', (t) => {
+  t.deepEqual(findUnknownVariables({ KEYVAL_VINE_SECRET: 'secret' }), []);
+});
