@@ -333,7 +333,7 @@ export class ClientCore<V> {
     options: LockOptions,
     special?: Partial<Pick<LockSettings, 'flags' | 'permits' | 'progress'>>,
   ): Promise<Lock<V>> => {
-    const settings = { ...lockSettings(options, this.settings), ...special };
+    const settings = { ...lockSettings(options, this.settings), isForRecipe: true, ...special };
     return this.#takeWith(key, settings, null) as Promise<Lock<V>>;
   };
 

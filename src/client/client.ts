@@ -131,7 +131,7 @@ export interface DrainOptions {
 export interface CloseOptions {
   /** How long closing may take, in milliseconds. The default is the client's `timeoutMs`. */
   readonly timeoutMs?: number;
-  /** Whether running callbacks may take further locks, whose signals start unaborted. The default is false. */
+  /** Whether callbacks may take further locks after their signals have aborted. The default is false. */
   readonly allowNestedLocks?: boolean;
   /** This is ignored, so that a shutdown hook can pass its argument to `close`. */
   readonly signal?: unknown;
@@ -1540,13 +1540,17 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
-   * Closes the client. It ends lock waits and watches, aborts the signals of running callbacks, and lets those
-   * callbacks and the earlier requests finish. Until then, leases are renewed and calls still work, but new locks need
-   * `allowNestedLocks`. It then releases the locks, which report a loss, and later calls fail with KV_CLOSED.
+   * Closes the client. It ends lock waits and watches, signals the callbacks of `lock`, `lead` and `distribute`, and lets
+   * all callbacks and the earlier requests finish. Until then, leases are renewed and calls still work. It then releases
+   * the locks, which report a loss, and later calls fail with KV_CLOSED.
+   *
+   * It signals the callbacks of `schedule`, `oncePer`, `withPermit` and Web Locks as late as {@link Client.drain} does.
+   * Until then, they may take further locks, and count as done if they return. Other new locks need `allowNestedLocks`.
    *
    * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback
    * that is still running by then loses its lock with its lock-delay. A callback that awaits this call continues when
-   * all other work has finished. Calling it again returns the same promise, and can shorten the timeout.
+   * all other work has finished. Calling it again aborts all signals, returns the same promise, and can shorten the
+   * timeout.
    * @throws KeyvalError KV_USAGE if an option is invalid.
    * @example
    * ```ts
@@ -1608,9 +1612,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return this.close();
   }
 
-  /** Closes the client at the end of an `await using` block, or waits for a {@link Client.drain} that has started. */
+  /** Closes the client at the end of an `await using` block, or waits for a shutdown that has started. */
   [Symbol.asyncDispose](): Promise<void> {
-    return this.#core.drain.isGraceful ? this.drain() : this.close();
+    return this.#core.shutdown.started ?? this.close();
   }
 }
 

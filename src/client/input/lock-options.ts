@@ -173,6 +173,8 @@ export interface LockSettings extends WaitSettings {
   readonly permits: { readonly count: number; readonly limit: number } | null;
   /** Observes a request for permits, or one whose successors must not overtake it (C29). It is null for others. */
   readonly progress: LockProgress | null;
+  /** True if a recipe requests the lock. */
+  readonly isForRecipe?: boolean;
 }
 
 /** Receives the events of a lock request that its promise does not show. */
