@@ -4,28 +4,27 @@ import { largestOf } from '../base/arrays.ts';
 import { Bag } from '../base/bag.ts';
 import { hasReason, KeyvalError } from '../errors.ts';
 import { OmitFlag, ReadsFlag } from '../protocol/client-codec.ts';
-import { GETK, PING, STGE } from '../protocol/opcode.ts';
+import { GETK, PING, STGE, ULKK } from '../protocol/opcode.ts';
 import { withTimeout } from '../waiting.ts';
 import type { NodeLink } from './connection/node-link.ts';
 import { PUSH_MESSAGE_ID } from './connection/pending.ts';
 import { Shape } from './connection/reply-decoders.ts';
 import { SILENCE_MS } from './connection/silence-watch.ts';
+import { keyText } from './input/key-buffer.ts';
 import { type Body, contexts } from './locks/flows.ts';
 import type { HeldLock, HeldLocks } from './locks/held-lock.ts';
 import { OUTAGE_MS } from './requests/availability.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
 import { Operation } from './requests/operation.ts';
 
-/** The interval at which a drain looks for an outage. */
-const CHECK_MS = 100;
+/** The interval at which a drain looks for an outage and checks what it waits for. */
+export const CHECK_MS = 100;
 const STORE_PROBE_MS = 5 * CHECK_MS;
 /**
  * The maximum number of rounds of requests that a drain waits for. A call may need several requests in a row, but a
  * loop of calls must not keep the client open.
  */
 const ROUNDS_MAX = 8;
-/** How long a `withLock` callback may run although `close` is awaited in its context, perhaps by unrelated code. */
-const GRACE_MS = 1000;
 /** The time and the round trips that it takes to replace a connection. */
 const RECONNECT_MS = 200;
 const RECONNECT_ROUND_TRIPS = 5;
@@ -44,7 +43,11 @@ class RunningCalls extends Bag<RunningCall> {
   callbacks = 0;
 }
 
-/** A call that `close` waits for until it is disposed, with the locks that its callback holds. */
+/**
+ * A call that `close` waits for until it is disposed, with the locks that its callback holds. A job is a call of
+ * `schedule`, `oncePer`, `withPermit` or Web Locks. It counts as interrupted if it returns after its signal has aborted,
+ * so a shutdown signals it late.
+ */
 export class RunningCall implements Disposable {
   readonly locks: readonly { readonly grant: HeldLock }[];
   readonly #calls: RunningCalls;
@@ -52,15 +55,15 @@ export class RunningCall implements Disposable {
   /** Like `parent`, but after this call has ended, it is the nearest ancestor that was still running then. */
   ancestor: Caller = this.parent;
   place = -1;
-  /** Whether `close` is awaited in the callback's context, and whether that is known to be the callback itself. */
-  awaitsClose: 'no' | 'perhaps' | 'yes' = 'no';
-  /** True for `withLock`, whose callback relies on the client being closed after it has awaited `close`. */
-  trustsContext = false;
+  /** True while `close` is awaited in the callback's context, perhaps by unrelated code. */
+  awaitsClose = false;
+  isJob = false;
+  isStopped = false;
   /** True if the owner of the call signals the callback when the client closes. */
   stopsItself = false;
   #hasCallback = false;
-  /** The callback's return value. If that is the promise of `close`, the callback has certainly finished. */
-  result: unknown;
+  /** Is called before the shutdown aborts the signals of the call's locks. */
+  onStop: (() => void) | null = null;
   onEnd: (() => void) | null = null;
 
   constructor(calls: RunningCalls, locks: RunningCall['locks']) {
@@ -73,22 +76,21 @@ export class RunningCall implements Disposable {
     if (!this.#hasCallback && this.place !== -1) this.#calls.callbacks += 1;
     this.#hasCallback = true;
     // A callback may return the promise of `close`, which must be awaited in this context too.
-    return contexts.run({ body, call: this }, () => {
-      this.result = callback();
-      return Promise.resolve(this.result as T);
-    });
+    return contexts.run({ body, call: this }, () => Promise.resolve(callback()));
   }
 
   stop(): void {
-    if (this.stopsItself) return;
-    for (const { grant } of this.locks) grant.interrupt(false);
+    if (this.stopsItself || this.isStopped) return;
+    this.isStopped = true;
+    this.onStop?.();
+    for (const { grant } of this.locks) grant.interrupt();
   }
 
   [Symbol.dispose](): void {
     if (this.#calls.delete(this) && this.#hasCallback) this.#calls.callbacks -= 1;
     this.parent = undefined;
     while (this.ancestor?.place === -1) this.ancestor = this.ancestor.ancestor;
-    this.result = undefined;
+    this.onStop = null;
     this.onEnd?.();
   }
 }
@@ -96,13 +98,13 @@ export class RunningCall implements Disposable {
 /** A session of the closing client. */
 export interface DrainedSession {
   readonly dispatcher: Dispatcher;
-  readonly locks: { readonly held: HeldLocks; endWaits(gate: LockGate): void };
+  readonly locks: { readonly held: HeldLocks; readonly waits: Operation[]; endWaits(gate: LockGate): void };
 }
 
 /**
  * The phases of a shutdown, in order. `Client.drain` lets the work run in `finishing`, and has aborted its signals in
- * `signalled`. `Client.close` skips to `closing`, which waits only for callbacks and requests. In `ended`, the client
- * accepts no more calls.
+ * `signalled`. `Client.close` skips to `closing`, which waits only for callbacks and requests, and signals the jobs
+ * later. In `ended`, the client accepts no more calls.
  */
 const PHASES = ['open', 'finishing', 'signalled', 'closing', 'ended'] as const;
 type Phase = (typeof PHASES)[number];
@@ -115,8 +117,11 @@ export class Drain {
   isInterrupted = false;
   /** True if running callbacks may acquire further locks until the drain ends. */
   allowsNestedLocks = false;
-  /** True once `Client.drain` was called. Work that returns after its signal has aborted then counts as interrupted. */
+  /** True once `Client.drain` was called. */
   isGraceful = false;
+  /** Returns the client's sessions. The shutdown sets it when it starts. */
+  sessions: () => DrainedSession[] = () => [];
+  #hasSignalledJobs = false;
   /** Makes `run` check again what it waits for. */
   #wake: (() => void) | null = null;
   readonly #calls: RunningCalls = new RunningCalls();
@@ -127,10 +132,10 @@ export class Drain {
     if (PHASES.indexOf(phase) <= PHASES.indexOf(this.phase)) return;
     this.phase = phase;
     if (phase === 'finishing') this.isGraceful = true;
-    if (phase === 'closing') this.#wake?.();
+    else if (phase !== 'ended') this.#wake?.();
   }
 
-  /** True once the shutdown has aborted the signals of the running work. */
+  /** True once the shutdown has aborted the signals of the running work, possibly except those of jobs. */
   get hasSignalled(): boolean {
     return this.phase !== 'open' && this.phase !== 'finishing';
   }
@@ -146,29 +151,60 @@ export class Drain {
   }
 
   /** Registers a call, and throws KV_CLOSED if the drain has ended. */
-  enter(locks: RunningCall['locks']): RunningCall {
+  enter(locks: RunningCall['locks'], isJob = false): RunningCall {
     if (this.phase === 'ended') throw new KeyvalError('KV_CLOSED', 'the client was closed');
     const call = new RunningCall(this.#calls, locks);
-    if (this.phase === 'closing' && !this.admits(call.parent)) call.stop();
+    call.isJob = isJob;
+    if (this.phase === 'closing' && !this.admits(call.parent) && (!isJob || this.#hasSignalledJobs)) call.stop();
     return call;
   }
 
-  /** Aborts the signals of the locks of running callbacks. During `Client.drain`, it aborts those of all locks. */
-  signalWork(sessions: readonly DrainedSession[]): void {
-    if (this.phase === 'ended') return;
-    if (!this.isGraceful) for (const call of this.#calls.all()) call.stop();
-    else for (const { locks } of sessions) for (const held of locks.held.all()) held.interrupt(true);
+  /**
+   * Aborts the signals of the locks of running callbacks. During `Client.drain`, it aborts those of all locks.
+   * @param includesJobs False to spare the jobs and the locks that they have taken.
+   */
+  signalWork(includesJobs: boolean): void {
+    this.#hasSignalledJobs ||= includesJobs;
+    const hasEnded = this.phase === 'ended';
+    // The calls that `allowsNestedLocks` has admitted outside jobs get no signal.
+    const includesOthers = !hasEnded && (this.isGraceful || !includesJobs || !this.allowsNestedLocks);
+    for (const call of this.#calls.all()) {
+      const job = this.#jobOf(call);
+      // A job that awaits `close` cannot return before the other work has, so a signal would get it repeated.
+      if (job === undefined ? includesOthers : includesJobs && (hasEnded || !job.awaitsClose)) call.stop();
+    }
+    for (const held of this.#heldLocks())
+      if ((this.isGraceful && !hasEnded) || this.#jobOf(held.caller)?.isStopped) held.interrupt();
   }
 
-  /** Returns a function that reports whether the current caller may acquire locks although the client is closing. */
+  #heldLocks(): HeldLock[] {
+    return this.sessions().flatMap(({ locks }) => locks.held.all());
+  }
+
+  /** Returns the innermost running job that is `caller` or encloses it. */
+  #jobOf(caller: Caller): Caller {
+    let call = caller;
+    while (call !== undefined && !(call.isJob && this.#calls.has(call))) call = call.ancestor;
+    return call;
+  }
+
+  /** Returns a function that reports whether the shutdown may be waiting for the current caller, and lets it lock. */
   trackCaller(): () => boolean {
     const caller = contexts.getStore()?.call;
-    return () => this.admits(caller);
+    return () => this.admits(caller) || this.#awaitsHandle();
+  }
+
+  /** Returns true if the drain waits for a lock without a callback. No context shows which calls its holder makes. */
+  #awaitsHandle(): boolean {
+    if (this.phase !== 'finishing') return false;
+    const withCallbacks = new Set(this.locks);
+    return this.#heldLocks().some((held) => !held.isInternal && !withCallbacks.has(held));
   }
 
   /** Returns true if `caller` may acquire locks although the client is closing. */
   admits(caller: Caller): boolean {
-    return (this.allowsNestedLocks || this.isGraceful) && this.#isAwaited(caller);
+    if (!this.#isAwaited(caller)) return false;
+    return this.allowsNestedLocks || this.isGraceful || this.#jobOf(caller)?.isStopped === false;
   }
 
   /** Returns true if the drain waits for `caller` or for a call that encloses it. */
@@ -190,8 +226,8 @@ export class Drain {
   }
 
   /** Runs `callback` as a call that `close` waits for, and returns its result. */
-  async track<T>(callback: () => Promise<T> | T, locks: RunningCall['locks'] = []): Promise<T> {
-    using call = this.enter(locks);
+  async track<T>(callback: () => Promise<T> | T, locks: RunningCall['locks'] = [], isJob = false): Promise<T> {
+    using call = this.enter(locks, isJob);
     return await call.run(callback);
   }
 
@@ -221,7 +257,7 @@ export class Drain {
         };
         for (let call = contexts.getStore()?.call; call !== undefined; call = call.parent) {
           if (!drain.#calls.has(call) || !isResolver(handlers[0])) continue;
-          call.awaitsClose = call.result === this ? 'yes' : 'perhaps';
+          call.awaitsClose = true;
           call.onEnd?.();
           void endEarly();
         }
@@ -241,9 +277,9 @@ export class Drain {
 
   /** Ends the waits for `close` in the contexts of running calls. Returns false if the drain can end instead. */
   #resumeCalls(): boolean {
-    const waiting = this.#calls.all().filter(({ awaitsClose }) => awaitsClose !== 'no');
-    if (waiting.every(({ trustsContext }) => trustsContext)) return false;
-    for (const call of waiting) call.awaitsClose = 'no';
+    const waiting = this.#calls.all().filter(({ awaitsClose }) => awaitsClose);
+    if (waiting.length === 0) return false;
+    for (const call of waiting) call.awaitsClose = false;
     this.#idle.resolve();
     this.#idle = Promise.withResolvers();
     return true;
@@ -251,28 +287,37 @@ export class Drain {
 
   /**
    * Waits for the callbacks and for all requests until `leftMs` returns 0 or an outage starts. Before the phase
-   * `closing`, it also waits for all locks, and lets the work outlast an outage.
-   * @param sessions Returns the client's sessions.
+   * `closing`, it also waits for all locks, and lets the work outlast an outage. In `finishing`, it also waits for the
+   * lock requests that are queued behind the client's own holders.
    * @returns True if it ended because most members are silent.
    */
-  async run(main: Dispatcher, sessions: () => DrainedSession[], leftMs: () => number): Promise<boolean> {
+  async run(main: Dispatcher, leftMs: () => number): Promise<boolean> {
     const { availability, order, ports } = main;
-    const requests = (): Operation[] =>
-      sessions()
-        .flatMap(({ dispatcher }) => dispatcher.requests)
-        .filter(isAwaited);
-    let hasGrace = true;
-    const isRunning = ({ awaitsClose, trustsContext }: RunningCall): boolean =>
-      awaitsClose === 'no' || (awaitsClose === 'perhaps' && trustsContext && hasGrace);
-    const calls = (): RunningCall[] => this.#calls.all().filter(isRunning);
+    const { sessions } = this;
+    const inFlight = (): Operation[] => sessions().flatMap(({ dispatcher }) => dispatcher.requests);
+    const waits = (): Operation[] => (this.phase === 'finishing' ? sessions().flatMap(({ locks }) => locks.waits) : []);
+    // Only the reply to an earlier lock request shows whether it is a standby.
+    const unanswered = new WeakSet(waits().filter(({ queued }) => !queued));
+    const requests = (): Operation[] => [
+      ...inFlight().filter(isAwaited),
+      ...waits().filter((wait) => unanswered.has(wait) && !wait.queued),
+    ];
+    // A request retains this status if another process, which was queued before it, gets the lock in between.
+    const behindOwn = new WeakSet<Operation>();
+    const successors = (): Operation[] => {
+      const all = waits();
+      if (all.length === 0) return all;
+      const holders = [...this.#heldLocks(), ...inFlight().filter(({ opcode }) => opcode === ULKK)];
+      const ownKeys = new Set(holders.map(({ key }) => keyText(key)));
+      for (const wait of all) if (ownKeys.has(keyText(wait.key))) behindOwn.add(wait);
+      return all.filter((wait) => behindOwn.has(wait));
+    };
+    const calls = (): RunningCall[] => this.#calls.all().filter(({ awaitsClose }) => !awaitsClose);
     const held = (): HeldLock[] => calls().flatMap(({ locks }) => locks.map(({ grant }) => grant));
     const holders = (): HeldLocks[] =>
       this.isClosing ? [] : sessions().flatMap(({ locks }) => (locks.held.size > 0 ? locks.held : []));
-    const hasWork = (): boolean => !this.isClosing && this.#calls.callbacks + holders().length > 0;
-    const grace = ports.timers.after(Math.min(GRACE_MS, leftMs() / 2), () => {
-      hasGrace = false;
-      for (const call of this.#calls.all()) if (!isRunning(call)) call.onEnd?.();
-    });
+    const hasWork = (): boolean =>
+      !this.isClosing && this.#calls.callbacks + holders().length + successors().length > 0;
     const majority = new MajorityWatch(main);
     const waitFor = async (finished: Promise<unknown>): Promise<boolean> => {
       if (!hasWork() && availability.isUnreachable()) return false;
@@ -293,10 +338,11 @@ export class Drain {
       return false;
     };
     for (let rounds = 0; this.isWaiting;) {
-      const replies = requests().map((request) => endOfRequest(request, () => majority.reset()));
+      const replies = requests().map((request) => replyTo(request, () => majority.reset()));
       const work = [
         ...calls().map(endOfCall),
         ...holders().map((locks) => locks.untilEmpty()),
+        ...successors().map((wait) => endOfRequest(wait, () => undefined)),
         ...replies,
         order.allUnblocked() ?? [],
       ].flat();
@@ -310,7 +356,6 @@ export class Drain {
       };
       if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.advance('ended');
     }
-    grace.cancel();
     this.isInterrupted = held().length > 0 && leftMs() > 0;
     return majority.isSilent;
   }
@@ -409,6 +454,15 @@ function probeStore(dispatcher: Dispatcher, requests: Operation[]): void {
 function endOfCall(call: RunningCall): Promise<void> {
   return new Promise((resolve) => {
     call.onEnd = resolve;
+  });
+}
+
+/** Like `endOfRequest`, but also resolves when a node has queued a lock request. */
+function replyTo(request: Operation, onSuccess: () => void): Promise<void> {
+  const { progress } = request;
+  return new Promise((end) => {
+    request.progress = { ...progress, onQueued: () => end(progress?.onQueued?.()) };
+    void endOfRequest(request, onSuccess).then(end);
   });
 }
 

@@ -9,7 +9,7 @@ import type { Dispatcher } from './requests/dispatcher.ts';
 
 /** How long a client waits for the nodes to acknowledge the end of a session. */
 export const LEAVE_TIMEOUT_MS = 1000;
-/** The share of its time after which `drain` aborts the signals of the running work. */
+/** The share of its time after which `drain` signals all running work, and `close` the jobs. */
 const SIGNAL_SHARE = 0.8;
 
 /** @internal The parts of a client that its shutdown ends. */
@@ -51,7 +51,7 @@ export class Shutdown {
     this.#host = host;
   }
 
-  /** Calls `listener` when the shutdown aborts the signals, and returns a function that removes the listener. */
+  /** Calls `listener` when the shutdown aborts its first signals, and returns a function that removes it. */
   readonly onClose = (listener: () => void): (() => void) =>
     subscribe(this.#closeListeners, listener, this.#host.drain.hasSignalled);
 
@@ -62,43 +62,63 @@ export class Shutdown {
   /** Implements `Client.close`. */
   close(timeoutMs: number | undefined): Promise<void> {
     if (this.#closeResult === null || timeoutMs !== undefined) this.#shortenLimit(timeoutMs);
-    if (this.#closeResult !== null) return this.#closeResult;
+    if (this.#closeResult !== null) {
+      this.#signalJobs();
+      return this.#closeResult;
+    }
+    this.#host.drain.sessions = this.#host.sessions;
     // The listeners may close the client again, so the promises must exist first.
     const { promise, resolve } = Promise.withResolvers<void>();
     const draining = this.#closed;
     this.#closed ??= promise;
     this.#closeResult = this.#host.drain.observe(promise);
-    this.#interrupt('closing');
+    if (draining === null) this.#signalLater(() => this.#signalJobs());
+    this.#interrupt('closing', draining !== null);
     resolve(draining ?? this.#finish());
     return this.#closeResult;
+  }
+
+  /** The promise of the shutdown, or null if none has started. Unlike another `close`, it aborts no signals. */
+  get started(): Promise<void> | null {
+    return this.#closeResult ?? this.#closed;
   }
 
   /** Implements `Client.drain`. */
   drain(timeoutMs: number | undefined): Promise<void> {
     if (this.#closed !== null) return this.#closed;
-    const { drain, dispatcher } = this.#host;
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#closed = promise;
     this.#shortenLimit(timeoutMs);
-    drain.advance('finishing');
-    const signalMs = Math.ceil(SIGNAL_SHARE * this.#leftMs());
-    this.#signalTimer = dispatcher.ports.timers.after(signalMs, () => this.#interrupt('signalled'));
+    this.#host.drain.sessions = this.#host.sessions;
+    this.#host.drain.advance('finishing');
+    this.#signalLater(() => this.#interrupt('signalled', true));
     notify(this.#drainListeners);
     resolve(this.#finish());
     return promise;
   }
 
-  /** Aborts the signals of the running work. In the phase `closing`, it also ends the watches and the lock waits. */
-  #interrupt(phase: 'signalled' | 'closing'): void {
-    const { drain, sessions } = this.#host;
+  #signalLater(signal: () => void): void {
+    this.#signalTimer = this.#host.dispatcher.ports.timers.after(Math.ceil(SIGNAL_SHARE * this.#leftMs()), signal);
+  }
+
+  /** Aborts the signals of a closing client's jobs, and ends their lock waits. */
+  #signalJobs(): void {
     this.#signalTimer?.cancel();
+    this.#host.drain.signalWork(true);
+    this.#endLockWaits();
+  }
+
+  /** Aborts the signals of the running work. In the phase `closing`, it also ends the watches and the lock waits. */
+  #interrupt(phase: 'signalled' | 'closing', includesJobs: boolean): void {
+    const { drain } = this.#host;
+    if (includesJobs) this.#signalTimer?.cancel();
     drain.advance(phase);
     notify(this.#closeListeners);
     if (phase === 'closing') {
       this.#host.closeWatches();
       this.#endLockWaits();
     }
-    drain.signalWork(sessions());
+    drain.signalWork(includesJobs);
   }
 
   #endLockWaits(): void {
@@ -130,8 +150,8 @@ export class Shutdown {
     }
     // Unless a callback may still need the vine, its elections must not deliver another result.
     const earlyVineEnd = drain.isGraceful || drain.locks.length > 0 ? null : host.endVine();
-    const isSilent = drain.phase !== 'ended' && (await drain.run(dispatcher, host.sessions, this.#leftMs));
-    this.#interrupt('closing'); // Nested lock calls may still be waiting.
+    const isSilent = drain.phase !== 'ended' && (await drain.run(dispatcher, this.#leftMs));
+    this.#interrupt('closing', true); // Nested lock calls may still be waiting.
     const vineEnd = earlyVineEnd ?? host.endVine();
     if (vineEnd !== null) await (this.#limit.isGiven ? withTimeout(vineEnd, { timers, ms: this.#leftMs() }) : vineEnd);
     const leaveMs = isSilent ? 0 : leaveMsOf(dispatcher);

@@ -5,6 +5,7 @@ import { runInNewContext } from 'node:vm';
 import type { Client } from '../../src/client/client.ts';
 import type { Fence } from '../../src/client/input/fence.ts';
 import type { Lock } from '../../src/client/locks/lock.ts';
+import type { Permit } from '../../src/client/locks/permit.ts';
 import { type StoredCluster, scenario, WITNESSED_PAIR } from '../node/support/stored-cluster.ts';
 import { timed } from './support/outages.ts';
 
@@ -12,17 +13,16 @@ type Holder = Fence & { readonly signal: AbortSignal; readonly held?: boolean };
 type Call = (kv: Client, callback: (holder: Holder) => unknown) => Promise<unknown>;
 
 const REJECTING_CALLS: Readonly<Record<string, Call>> = {
-  withLock: (kv, callback) => kv.withLock('old', callback),
-  group: (kv, callback) => kv.withLock(['{g}a', '{g}b'], callback),
-  'lock of a group': (kv, callback) => kv.withLock(['c', 'd'], ({ locks }) => callback(locks[1] as Lock)),
-  're-entry': (kv, callback) => kv.withLock('again', (within) => kv.lock(['again'], { within }, callback)),
-  namespace: (kv, callback) => kv.namespace('n/').withLock('a', callback),
   withPermit: (kv, callback) => kv.semaphore('permit', 1).withPermit(callback),
   'Web Lock': (kv, callback) => kv.locks.request('web', (lock) => callback(lock as Holder)),
 };
 const CALLS: Readonly<Record<string, Call>> = {
   ...REJECTING_CALLS,
   lock: (kv, callback) => kv.lock('lock', callback),
+  group: (kv, callback) => kv.lock(['{g}a', '{g}b'], callback),
+  'lock of a group': (kv, callback) => kv.lock(['c', 'd'], ({ locks }) => callback(locks[1] as Lock)),
+  're-entry': (kv, callback) => kv.lock('again', (within) => kv.lock(['again'], { within }, callback)),
+  namespace: (kv, callback) => kv.namespace('n/').lock('a', callback),
   'another lease': (kv, callback) => kv.lock('lease', { leaseMs: 500 }, callback),
   oncePer: (kv, callback) => kv.oncePer('once', { periodMs: 1 }, callback),
 };
@@ -40,11 +40,11 @@ async function closeDuring<T>(c: StoredCluster, job: (kv: Client) => Promise<T>,
   return result;
 }
 
-scenario('a callback that read its signal is not reported as done if close() aborted the signal', {}, async (t, c) => {
+scenario('a job that returns after close() has aborted its signal is not reported as done', {}, async (t, c) => {
   for (const [name, call] of Object.entries(REJECTING_CALLS)) {
     const result = closeDuring(c, (kv) => call(kv, ({ signal }) => once(signal, 'abort')));
     const expected = name === 'Web Lock' ? { name: 'AbortError' } : { code: 'KV_LOCK_LOST' };
-    await t.throwsAsync(result, { ...expected, any: true, message: /may have stopped early/ }, name);
+    await t.throwsAsync(result, { ...expected, any: true, message: /treat its work as unfinished/ }, name);
   }
 });
 
@@ -58,10 +58,10 @@ scenario('kv.lock retains the result of a callback that close() has signalled', 
   t.is(await closeDuring(c, (kv) => kv.lock('a', ({ signal }) => once(signal, 'abort').then(() => 1))), 1);
 });
 
-scenario('withLock fails if close() stops a callback that has already released its lock', {}, async (t, c) => {
-  const work = (lock: Lock) => lock.release().then(() => once(lock.signal, 'abort'));
+scenario('withPermit fails if close() stops a callback that has already released its permit', {}, async (t, c) => {
+  const work = (permit: Permit) => permit.release().then(() => once(permit.signal, 'abort'));
   await t.throwsAsync(
-    closeDuring(c, (kv) => kv.withLock('a', work)),
+    closeDuring(c, (kv) => kv.semaphore('a', 1).withPermit(work)),
     { code: 'KV_LOCK_LOST' },
   );
 });

@@ -16,7 +16,6 @@ const DELAYED_CALLS: Readonly<Record<string, Call>> = {
   'another lease': (kv, callback) => kv.lock('lease', { ...DELAY, leaseMs: 500 }, callback),
   group: (kv, callback) => kv.lock(['a', 'b'], DELAY, ({ locks }) => callback(locks[0] as Lock)),
   namespace: (kv, callback) => kv.namespace('n/').lock('a', DELAY, (lock) => callback(lock.unscoped)),
-  withLock: (kv, callback) => kv.withLock('old', DELAY, callback),
   withPermit: (kv, callback) => kv.semaphore('permit', 1).withPermit(DELAY, callback),
   lead: (kv, callback) => kv.lead('lead', { ...DELAY, value: '' }, callback),
   oncePer: (kv, callback) => kv.oncePer('once', { ...DELAY, ...DAILY }, callback),
@@ -48,7 +47,8 @@ scenario('close() signals each kind of callback, and renews its lock until it ha
     );
     await c.sleep(300);
     const next = timed(c, () => call(c.client, () => events.push('next')));
-    await kv.close();
+    void kv.close();
+    await kv.close(); // The second call signals the jobs too.
     t.true((await next).ms < 2300, name);
     t.deepEqual(events, ['finished', 'next'], name);
   });
@@ -87,7 +87,7 @@ scenario('close() in an inherited context does not hand over the lock of a runni
       call(kv, async (holder) => {
         const onClosed = (): unknown => events.push('after');
         others = [kv.close().then(onClosed), kv.close().finally(onClosed), call(c.client, () => undefined)];
-        if (name !== 'withLock') void (async () => await kv.close())();
+        void (async () => await kv.close())();
         await c.sleep(2000);
         await kv.touch(holder.key, { fence: holder });
         events.push('finished');
@@ -96,30 +96,6 @@ scenario('close() in an inherited context does not hand over the lock of a runni
     await Promise.all(others);
     t.deepEqual(events, ['finished', 'after', 'after'], name);
   }
-});
-
-scenario(
-  'a withLock callback can finish its step if unrelated code awaits close() in its context',
-  {},
-  async (t, c) => {
-    const kv = await connected(c);
-    await kv.withLock('a', async (lock) => {
-      void (async () => await kv.close())();
-      await c.sleep(800);
-      await lock.put('finished');
-    });
-    t.is(await c.client.get('a'), 'finished');
-  },
-);
-
-scenario('a withLock callback that awaits close() continues with a closed client', {}, async (t, c) => {
-  const kv = await connected(c);
-  const call = kv.withLock('a', async () => {
-    t.true((await timed(c, () => kv.close())).ms < 1100);
-    await t.throwsAsync(kv.get('a'), { code: 'KV_CLOSED' });
-    t.not(await c.client.tryLock('a'), null);
-  });
-  await t.throwsAsync(call, { code: 'KV_LOCK_LOST' });
 });
 
 scenario('a callback can repeatedly await a promise that is chained to close()', {}, async (t, c) => {

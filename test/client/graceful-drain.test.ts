@@ -1,4 +1,5 @@
-/** L24: `kv.drain` lets running work finish, and has one rule for what counts as done. */
+/** L24: `kv.drain` lets running work finish, and shares with `kv.close` one rule for what counts as done. */
+import { once } from 'node:events';
 import { inspect } from 'node:util';
 import type { Client } from '../../src/client/client.ts';
 import { type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
@@ -8,6 +9,7 @@ type Call = (kv: Client, name: string, callback: (handle: Handle) => unknown) =>
 
 /** The work has 5 s, and its signals abort after 4 s. */
 const LIMIT = { timeoutMs: 6000 };
+const SHUTDOWNS = ['drain', 'close'] as const;
 const ONE_NODE = { nodes: 1, replicas: 1, isObserved: false };
 const NO_HANDLE: Handle = { signal: new AbortController().signal };
 const USES: Readonly<Record<string, (handle: Handle) => unknown>> = {
@@ -19,8 +21,8 @@ const USES: Readonly<Record<string, (handle: Handle) => unknown>> = {
 /** Each call, with its result for work that returns after the signal. */
 const CALLS: Readonly<Record<string, readonly [Call, string]>> = {
   lock: [(kv, name, callback) => kv.lock(name, callback), 'done'],
-  withLock: [(kv, name, callback) => kv.withLock(name, callback), 'KV_LOCK_LOST'],
-  'withLock of a group': [(kv, name, callback) => kv.withLock([name, `${name}2`], callback), 'KV_LOCK_LOST'],
+  'lock of a group': [(kv, name, callback) => kv.lock([name, `${name}2`], callback), 'done'],
+  tryLock: [(kv, name, callback) => kv.tryLock(name, callback), 'done'],
   withPermit: [(kv, name, callback) => kv.semaphore(name, 1).withPermit(callback), 'KV_LOCK_LOST'],
   'Web Lock': [(kv, name, callback) => kv.locks.request(name, (lock) => callback(lock as Handle)), 'AbortError'],
   oncePer: [(kv, name, callback) => kv.oncePer(name, { periodMs: 1e10 }, callback), 'KV_CLOSED'],
@@ -36,6 +38,11 @@ const CALLS: Readonly<Record<string, readonly [Call, string]>> = {
       ),
     'done',
   ],
+};
+
+const JOBS: Readonly<Record<string, Call>> = {
+  ...Object.fromEntries(['withPermit', 'Web Lock', 'oncePer'].map((title) => [title, CALLS[title]?.[0] as Call])),
+  schedule: (kv, name, callback) => kv.schedule(name, { everyMs: 100, onError() {} }, callback),
 };
 
 const outcomeOf = (call: Promise<unknown>): Promise<string> =>
@@ -58,71 +65,90 @@ async function timeDrain(kv: Client): Promise<number> {
   return clock.monotonicMs() - startMs;
 }
 
-for (const [title, [call, lateOutcome]] of Object.entries(CALLS))
-  scenario(`during drain(), only the time of its return decides the outcome of ${title}`, ONE_NODE, async (t, c) => {
-    for (const [use, touch] of Object.entries(USES))
-      for (const workMs of [3500, 4700]) {
-        const kv = await connect(c);
-        const result = outcomeOf(
-          call(kv, `${use} ${workMs}`, (handle) => c.sleep(workMs).then(() => void touch(handle))),
-        );
-        await c.sleep(200);
-        const startMs = c.sim.world.nowMs;
-        await kv.drain(LIMIT);
-        t.true(c.sim.world.nowMs - startMs < workMs);
-        t.is(await result, workMs < 4000 ? 'done' : lateOutcome, `the callback ${use} its handle after ${workMs} ms`);
-      }
-  });
+for (const shutdown of SHUTDOWNS)
+  for (const [title, [call, lateOutcome]] of Object.entries(CALLS))
+    scenario(
+      `during ${shutdown}(), only the time of its return decides the outcome of ${title}`,
+      ONE_NODE,
+      async (t, c) => {
+        for (const [use, touch] of Object.entries(USES))
+          for (const workMs of [3500, 4700]) {
+            const kv = await connect(c);
+            const result = outcomeOf(
+              call(kv, `${use} ${workMs}`, (handle) => c.sleep(workMs).then(() => void touch(handle))),
+            );
+            await c.sleep(200);
+            const startMs = c.sim.world.nowMs;
+            await kv[shutdown](LIMIT);
+            t.true(c.sim.world.nowMs - startMs < workMs);
+            t.is(
+              await result,
+              workMs < 4000 ? 'done' : lateOutcome,
+              `the callback ${use} its handle after ${workMs} ms`,
+            );
+          }
+      },
+    );
 
-for (const [workMs, expected] of [
-  [3500, 1],
-  [4700, 2],
-  [60_000, 2],
-] as const)
-  scenario(`a scheduled run of ${workMs} ms during drain() is started ${expected} times`, ONE_NODE, async (t, c) => {
-    for (const [use, touch] of Object.entries(USES)) {
-      const [kv, other] = [await connect(c), await connect(c)];
-      const due = new Date(kv.dispatcher.ports.clock.unixMs() + 3000);
-      const options = { cron: `${due.getUTCSeconds()} ${due.getUTCMinutes()} * * * *`, attempts: 1, onError() {} };
-      let starts = 0;
-      const ended = outcomeOf(
-        kv.schedule(use, options, (run) => {
-          starts += 1;
-          return c.sleep(workMs).then(() => touch(run));
-        }),
-      );
-      await c.until(() => starts > 0);
-      void outcomeOf(other.schedule(use, options, () => (starts += 1)));
-      await kv.drain(LIMIT);
-      await c.sleep(60_000);
-      t.deepEqual([await ended, starts], ['KV_CLOSED', expected], use);
-      await other.close();
-    }
-  });
+for (const shutdown of SHUTDOWNS)
+  for (const [workMs, expected] of [
+    [3500, 1],
+    [4700, 2],
+    [60_000, 2],
+  ] as const)
+    scenario(
+      `a scheduled run of ${workMs} ms during ${shutdown}() is started ${expected} times`,
+      ONE_NODE,
+      async (t, c) => {
+        for (const [use, touch] of Object.entries(USES)) {
+          const [kv, other] = [await connect(c), await connect(c)];
+          const due = new Date(kv.dispatcher.ports.clock.unixMs() + 3000);
+          const options = { cron: `${due.getUTCSeconds()} ${due.getUTCMinutes()} * * * *`, attempts: 1, onError() {} };
+          let starts = 0;
+          const ended = outcomeOf(
+            kv.schedule(use, options, (run) => {
+              starts += 1;
+              return c.sleep(workMs).then(() => touch(run));
+            }),
+          );
+          await c.until(() => starts > 0);
+          void outcomeOf(other.schedule(use, options, () => (starts += 1)));
+          await kv[shutdown](LIMIT);
+          await c.sleep(60_000);
+          t.deepEqual([await ended, starts], ['KV_CLOSED', expected], use);
+          await other.close();
+        }
+      },
+    );
 
-for (const [title, call] of Object.entries<Call>({
-  lead: (kv, name, callback) => kv.lead(name, { value: 'a' }, callback),
-  distribute: (kv, name, callback) => kv.distribute(name, [1], (_, ownership) => callback(ownership)),
-}))
-  scenario(`drain() waits for the callback of ${title}, however that uses its handle`, ONE_NODE, async (t, c) => {
-    for (const [use, touch] of Object.entries(USES)) {
-      const kv = await connect(c);
-      let [hasStarted, endMs] = [false, 0];
-      const result = outcomeOf(
-        call(kv, use, async (handle) => {
-          hasStarted = true;
-          await c.sleep(2000);
-          touch(handle);
-          t.true((handle as { held?: boolean }).held);
-          endMs = c.sim.world.nowMs;
-        }),
-      );
-      await c.until(() => hasStarted);
-      await kv.drain(LIMIT);
-      t.true(c.sim.world.nowMs - endMs < 100, use);
-      t.is(await result, 'KV_CLOSED', use);
-    }
-  });
+for (const shutdown of SHUTDOWNS)
+  for (const [title, call] of Object.entries<Call>({
+    lead: (kv, name, callback) => kv.lead(name, { value: 'a' }, callback),
+    distribute: (kv, name, callback) => kv.distribute(name, [1], (_, ownership) => callback(ownership)),
+  }))
+    scenario(
+      `${shutdown}() waits for the callback of ${title}, however that uses its handle`,
+      ONE_NODE,
+      async (t, c) => {
+        for (const [use, touch] of Object.entries(USES)) {
+          const kv = await connect(c);
+          let [hasStarted, endMs] = [false, 0];
+          const result = outcomeOf(
+            call(kv, use, async (handle) => {
+              hasStarted = true;
+              await c.sleep(2000);
+              touch(handle);
+              t.true((handle as { held?: boolean }).held);
+              endMs = c.sim.world.nowMs;
+            }),
+          );
+          await c.until(() => hasStarted);
+          await kv[shutdown](LIMIT);
+          t.true(c.sim.world.nowMs - endMs < 100, use);
+          t.is(await result, 'KV_CLOSED', use);
+        }
+      },
+    );
 
 scenario('drain() ends idle and endless work immediately, and serves watches until the end', ONE_NODE, async (t, c) => {
   const kv = await connect(c);
@@ -132,13 +158,11 @@ scenario('drain() ends idle and endless work immediately, and serves watches unt
     kv.schedule('often', { everyMs: 500 }, () => (runs += 1)),
     kv.lead('leader', { value: 'a' }, untilSignal),
     kv.distribute('work', [1, 2], (_, ownership) => untilSignal(ownership)),
-    kv.barrier('start', 2).wait(),
   ].map(outcomeOf);
   const [mirror, lock] = [await kv.mirror('flags/'), await kv.lock('handle'), await kv.register('me', 'here')];
   await c.sleep(1200);
   const [runsBefore, tookMs] = [runs, timeDrain(kv)];
-  t.deepEqual(await Promise.all(calls), Array(4).fill('KV_CLOSED'));
-  t.is(await outcomeOf(kv.oncePer('new', { periodMs: 1000 }, () => undefined)), 'KV_CLOSED');
+  t.deepEqual(await Promise.all(calls), Array(3).fill('KV_CLOSED'));
   await c.client.put('flags/a', '1');
   await c.sleep(2000);
   t.deepEqual(
@@ -207,4 +231,182 @@ scenario('the end of an await using block waits for a drain, and does not cut it
   void kv.drain(LIMIT);
   await kv[Symbol.asyncDispose]();
   t.false(await result);
+});
+
+/** Starts a job on a new client, and resolves when its callback is running. */
+async function startJob(
+  c: StoredCluster,
+  call: Call,
+  work: (kv: Client, handle: Handle) => unknown,
+): Promise<{ kv: Client; outcome: Promise<string> }> {
+  const kv = await connect(c);
+  let hasStarted = false;
+  const outcome = outcomeOf(
+    call(kv, `job ${c.sim.world.nowMs}`, (handle) => {
+      hasStarted = true;
+      return work(kv, handle);
+    }),
+  );
+  await c.until(() => hasStarted);
+  return { kv, outcome };
+}
+
+for (const [title, call] of Object.entries(JOBS)) {
+  scenario(`during close(), ${title} takes nested locks until its signal, which they share`, ONE_NODE, async (t, c) => {
+    const seen: unknown[] = [];
+    const { kv, outcome } = await startJob(c, call, (kv, { signal }) =>
+      kv.lock('before', async (before) => {
+        await c.sleep(1000);
+        await using handle = await kv.lock('handle', { leaseMs: 8000 });
+        await kv.semaphore('permit', 1).withPermit(async (permit) => {
+          const aborted = () => [signal, before.signal, handle.signal, permit.signal].map((one) => one.aborted);
+          const wait = outcomeOf(kv.lock('busy'));
+          await c.sleep(2500);
+          seen.push(aborted());
+          await once(signal, 'abort');
+          seen.push(aborted(), await wait, await outcomeOf(kv.lock('late')), handle.held);
+        });
+      }),
+    );
+    await c.client.lock('busy');
+    await kv.close(LIMIT);
+    t.not(await outcome, 'done');
+    t.deepEqual(seen, [Array(4).fill(false), Array(4).fill(true), 'KV_CLOSED', 'KV_CLOSED', true]);
+  });
+
+  scenario(`close() during a shutdown signals ${title} immediately, but disposal does not`, ONE_NODE, async (t, c) => {
+    for (const shutdown of SHUTDOWNS) {
+      const signals: AbortSignal[] = [];
+      const { kv, outcome } = await startJob(c, call, (_, { signal }) => signals.push(signal) && once(signal, 'abort'));
+      void kv[shutdown](LIMIT);
+      void kv[Symbol.asyncDispose]();
+      await c.sleep(500);
+      t.false(signals[0]?.aborted, shutdown);
+      const closed = kv.close();
+      t.true(signals[0]?.aborted, shutdown);
+      await closed;
+      t.not(await outcome, 'done', shutdown);
+    }
+  });
+
+  scenario(`${title} is not interrupted while it awaits close() behind slow work`, ONE_NODE, async (t, c) => {
+    let isAborted: boolean | undefined;
+    const { kv, outcome } = await startJob(c, call, async (kv, { signal }) => {
+      await c.sleep(300);
+      await kv.close(LIMIT);
+      isAborted = signal.aborted;
+    });
+    await kv.lock('slow', () => c.sleep(4700));
+    t.deepEqual([await outcome, isAborted], [title === 'schedule' ? 'KV_CLOSED' : 'done', false]);
+  });
+}
+
+scenario('a scheduled run uses up no attempt if close() rejects its wait at a barrier', ONE_NODE, async (t, c) => {
+  const [kv, other] = [await connect(c), await connect(c)];
+  const due = new Date(kv.dispatcher.ports.clock.unixMs() + 3000);
+  const options = { cron: `${due.getUTCSeconds()} ${due.getUTCMinutes()} * * * *`, attempts: 1, onError() {} };
+  let starts = 0;
+  void outcomeOf(kv.schedule('job', options, () => ++starts && kv.barrier('step', 2).wait()));
+  await c.until(() => starts > 0);
+  void outcomeOf(other.schedule('job', options, () => (starts += 1)));
+  await kv.close(LIMIT);
+  await c.sleep(20_000);
+  t.is(starts, 2);
+});
+
+const QUEUED_CALLS: Readonly<Record<string, Call>> = {
+  ...Object.fromEntries(
+    ['lock', 'lock of a group', 'withPermit', 'Web Lock'].map((one) => [one, CALLS[one]?.[0] as Call]),
+  ),
+  'lock without a callback': async (kv, name, callback) => {
+    await using lock = await kv.lock(name, { leaseMs: 8000 });
+    await callback(lock);
+  },
+};
+
+for (const [title, call] of Object.entries(QUEUED_CALLS))
+  scenario(`drain() finishes the calls of ${title} that queue behind its own holder`, ONE_NODE, async (t, c) => {
+    // The drain starts before the first grant, during a callback, and between a release and the next grant.
+    for (const moment of ['first', 'during', 'between']) {
+      const kv = await connect(c);
+      const first = () => (moment === 'during' ? void kv.drain(LIMIT) : undefined);
+      const jobs = [0, 1, 2, 3].map((index) =>
+        outcomeOf(call(kv, moment, () => c.sleep(200).then(index === 0 ? first : undefined))),
+      );
+      if (moment !== 'first') await jobs[0];
+      await kv.drain(LIMIT);
+      t.deepEqual(await Promise.all(jobs), Array(4).fill('done'), moment);
+    }
+  });
+
+scenario(
+  'drain() waits for a queued call although another process holds the lock in between',
+  ONE_NODE,
+  async (t, c) => {
+    for (const [otherMs, expected] of [
+      [1000, 'done'],
+      [8000, 'KV_CLOSED'],
+    ] as const) {
+      const kv = await connect(c);
+      const first = kv.lock('a', () => c.sleep(600));
+      await c.sleep(200);
+      const other = c.client.lock('a', () => c.sleep(otherMs));
+      await c.sleep(200);
+      const last = outcomeOf(kv.lock('a', () => undefined));
+      t.true((await timeDrain(kv)) < (expected === 'done' ? 1500 : 4200));
+      t.is(await last, expected);
+      await Promise.all([first, other]);
+    }
+  },
+);
+
+scenario(
+  'drain() does not wait for a standby behind another process, or for an invalid key',
+  ONE_NODE,
+  async (t, c) => {
+    await c.client.lock('a');
+    for (const waitedMs of [0, 200]) {
+      const kv = await connect(c);
+      const standbys = [kv.lock('a'), kv.lock('a', () => undefined)].map(outcomeOf);
+      const invalid = ['', '\ud800', 'k'.repeat(100_000)].map((key) => outcomeOf(kv.lock(key)));
+      if (waitedMs > 0) await c.sleep(waitedMs);
+      t.true((await timeDrain(kv)) < 100);
+      t.deepEqual(await Promise.all(standbys), ['KV_CLOSED', 'KV_CLOSED']);
+      t.false((await Promise.all(invalid)).includes('done'));
+    }
+  },
+);
+
+for (const [title, take] of Object.entries<(kv: Client) => Promise<AsyncDisposable>>({
+  lock: (kv) => kv.lock('handle'),
+  permit: (kv) => kv.semaphore('handle', 2).acquire(),
+}))
+  scenario(
+    `drain() admits oncePer and barriers until a ${title} without a callback is released`,
+    ONE_NODE,
+    async (t, c) => {
+      const kv = await connect(c);
+      const handle = await take(kv);
+      const [earlier, unrelated] = [kv.barrier('earlier', 2).wait(), outcomeOf(kv.barrier('unrelated', 2).wait())];
+      await c.sleep(200);
+      const tookMs = timeDrain(kv);
+      await c.sleep(200);
+      t.true(await kv.oncePer('receipt', { periodMs: 1e10 }, () => c.sleep(200)));
+      await Promise.all([earlier, c.client.barrier('earlier', 2).wait(), kv.barrier('later', 1).wait()]);
+      await handle[Symbol.asyncDispose]();
+      t.is(await unrelated, 'KV_CLOSED');
+      t.true((await tookMs) < 1500);
+    },
+  );
+
+scenario('drain() rejects oncePer and barriers if only callbacks and recipes hold locks', ONE_NODE, async (t, c) => {
+  const kv = await connect(c);
+  const work = [kv.lock('job', () => c.sleep(1000)), kv.semaphore('permit', 1).withPermit(() => c.sleep(1000))];
+  const waits = ['a', 'b'].map((name) => outcomeOf(kv.barrier(name, 2).wait()));
+  await kv.register('me', 'here');
+  await c.sleep(200);
+  const drained = kv.drain(LIMIT);
+  waits.push(outcomeOf(kv.oncePer('new', { periodMs: 1000 }, () => undefined)), outcomeOf(kv.barrier('c', 1).wait()));
+  t.deepEqual(await Promise.all(waits), Array(4).fill('KV_CLOSED'));
+  await Promise.all([drained, ...work]);
 });

@@ -9,6 +9,7 @@ import { BinaryHeap } from '../../base/binary-heap.ts';
 import { origins } from '../../base/origins.ts';
 import { KeyvalError, withKey } from '../../errors.ts';
 import { runWithoutContext } from '../connection/async-context.ts';
+import type { Caller } from '../drain.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
 import type { Operation } from '../requests/operation.ts';
@@ -50,6 +51,10 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   /** The sequence number before the last upgrade. The node finds the lock by this number too. */
   previousSequence: number;
   handles = 1;
+  /** The running call in whose async context the lock was requested. */
+  caller: Caller = undefined;
+  /** True if a recipe holds the lock, so that the application has no handle to release. */
+  isInternal = false;
   /** The lock-delay in milliseconds: how long the key stays locked after the lock is lost (L13). */
   delayMs = 0;
   /** The slots that were granted, if the lock is used as a semaphore (C24). */
@@ -121,25 +126,18 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     runWithoutContext(() => this.#stop?.abort(withKey(reason, this.key)));
   }
 
-  /**
-   * Signals the holder that the client is closing.
-   * @param isDrain True for `Client.drain`, which interrupts the work even if the holder does not read the signal.
-   */
-  interrupt(isDrain: boolean): void {
-    this.#isInterrupted ||= isDrain;
+  /** Signals the holder that the client is closing. */
+  interrupt(): void {
+    if (this.#isInterrupted) return;
+    this.#isInterrupted = true;
     this.stop(new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${this.name}`));
   }
 
-  /** Returns the error for a callback that could see `interrupt`, or null if there was no interruption. */
-  interruptionError(wasSignalRead: boolean): KeyvalError | null {
-    const cause: KeyvalError | undefined = this.#stop?.signal.reason;
-    if (this.#isInterrupted) {
-      const text = `a callback of the lock on ${this.name} returned after the shutdown had aborted its signal, so treat its work as unfinished; raise the timeoutMs of drain() if it needs longer`;
-      return withKey(new KeyvalError('KV_LOCK_LOST', text, { cause }), this.key);
-    }
-    if (!wasSignalRead || cause?.code !== 'KV_CLOSED') return null;
-    const text = `the client was closed during a callback of the lock on ${this.name}; the callback read its signal and may have stopped early, so treat its work as unfinished`;
-    return withKey(new KeyvalError('KV_LOCK_LOST', text, { cause }), this.key);
+  /** Throws KV_LOCK_LOST if a shutdown has signalled the holder, whose callback may then have returned early. */
+  throwIfInterrupted(): void {
+    if (!this.#isInterrupted) return;
+    const text = `a callback of the lock on ${this.name} returned after the shutdown had aborted its signal, so treat its work as unfinished; raise the timeoutMs of drain() or close() if it needs longer`;
+    throw withKey(new KeyvalError('KV_LOCK_LOST', text, { cause: this.stopSignal.reason }), this.key);
   }
 
   /** Aborts only when the lock is lost. */

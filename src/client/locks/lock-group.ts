@@ -44,7 +44,6 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   /** The locks, indexed by `keyText`. The map is built when a nested call first tries to re-enter a lock. */
   #byKey: Map<string, Lock<V, Input>> | null = null;
   #isPartlyReleased = false;
-  #wasSignalRead = false;
 
   /** @internal Applications get lock groups by passing several keys to `Client.lock`. */
   constructor(locks: readonly Lock<V, Input>[]) {
@@ -68,12 +67,6 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
    * leases.
    */
   get signal(): AbortSignal {
-    if (!this.#wasSignalRead) for (const lock of this.locks) lock.markSignalRead();
-    this.#wasSignalRead = true;
-    return this.#checkedSignal();
-  }
-
-  #checkedSignal(): AbortSignal {
     for (const host of this.#hosts) host.checkLeases();
     return this.#loss.signal;
   }
@@ -96,7 +89,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
 
   /** True until any lock of the group is released or lost. */
   get held(): boolean {
-    if (this.#isPartlyReleased || this.#checkedSignal().aborted) return this.locks.every(({ held }) => held);
+    if (this.#isPartlyReleased || this.signal.aborted) return this.locks.every(({ held }) => held);
     // Process exit releases all locks without aborting their signals, so one lock is also checked directly.
     return this.locks[0]?.held === true;
   }
@@ -119,11 +112,6 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   /** @internal Throws KV_LOCK_LOST if any lock of the group was lost. A released lock does not count as lost. */
   throwIfLost(): void {
     for (const lock of this.locks) lock.throwIfLost();
-  }
-
-  /** @internal Throws KV_LOCK_LOST if `close` aborted a signal of the group that the holder has read. */
-  throwIfInterrupted(): void {
-    for (const lock of this.locks) lock.throwIfInterrupted();
   }
 
   /**

@@ -83,6 +83,11 @@ export class LockRequests {
     return this.#dispatcher.ports.clock.monotonicMs();
   }
 
+  /** The lock requests and upgrades that have not been granted yet. */
+  get waits(): Operation[] {
+    return this.#waiting.all();
+  }
+
   /** Requests a lock and resolves with its grant. `flow` is the requesting flow's `Flow.tag`, or 0 outside a flow. */
   acquire(key: Key, settings: LockSettings, flow: number, caller?: Caller): Promise<Granted> {
     const payload = payloadOf(settings, flow);

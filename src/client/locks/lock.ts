@@ -118,7 +118,6 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #scoped: (LockValues<V, Input> & { readonly key: Key }) | null = null;
   readonly #held: HeldLock;
   #released = false;
-  #wasSignalRead = false;
   /**
    * True if this was the last handle of a re-entered lock to be released, so that its release actually freed the lock.
    */
@@ -184,12 +183,6 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     let owner = this as Lock<unknown>;
     while (owner.#reentry !== null && (owner.#turn === null || owner.#released)) owner = owner.#reentry.outer;
     return owner;
-  }
-
-  /** @internal Records that the holder has read the signal, which the enclosing handles share. */
-  markSignalRead(): void {
-    for (let lock = this as Lock<unknown> | undefined; lock && !lock.#wasSignalRead; lock = lock.#reentry?.outer)
-      lock.#wasSignalRead = true;
   }
 
   /** @internal True for the handle of a callback that has re-entered the lock. */
@@ -268,7 +261,6 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */
   get signal(): AbortSignal {
-    if (!this.#wasSignalRead) this.markSignalRead();
     if (!this.#released && this.#held.state !== 'lost') this.#host.leaseHolds(this.#held);
     return this.#held.stopSignal;
   }
@@ -329,12 +321,6 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   /** @internal Throws KV_LOCK_LOST if the lock was lost. A released lock does not count as lost. */
   throwIfLost(): void {
     if (!this.held && !this.#released && this.#held.signal.aborted) throw captureStack(this.#held.signal.reason);
-  }
-
-  /** @internal Throws KV_LOCK_LOST if `close` aborted the signal, and the holder read it and may have stopped early. */
-  throwIfInterrupted(): void {
-    const error = this.#held.interruptionError(this.#wasSignalRead);
-    if (error !== null) throw error;
   }
 
   /**

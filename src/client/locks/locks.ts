@@ -157,12 +157,14 @@ export class Locks<V> implements LockHost<V> {
       const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
       held.delayMs = settings.delayMs;
       held.slots = grant.slots;
+      held.caller = caller;
+      held.isInternal = settings.isForRecipe === true && settings.permits === null;
       const { leaseMs } = this.#dispatcher.session;
       held.leaseMs = Math.min(settings.leaseMs, leaseMs);
       if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs))
         await this.#registerAfterRenewal(held, settings);
       if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
-      if (this.#drain.isGraceful && this.#drain.hasSignalled) held.interrupt(true);
+      if (this.#drain.isGraceful && this.#drain.hasSignalled) held.interrupt();
       const lock = new Lock(this, held, grant.content);
       if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
       return settings.fetch && grant.content === null
@@ -295,6 +297,11 @@ export class Locks<V> implements LockHost<V> {
   heldUnder({ key, token }: Fence): HeldLock | null {
     const name = keyText(key);
     return this.held.withToken(token).find((held) => held.keyText === name) ?? null;
+  }
+
+  /** The lock requests that have not been granted yet. */
+  get waits(): Operation[] {
+    return this.#requests.waits;
   }
 
   /** The number of locks held. */

@@ -65,7 +65,7 @@ export class Permit implements AsyncDisposable {
     return this.#lock.held;
   }
 
-  /** Aborts with KV_LOCK_LOST when the permit is lost, and with KV_CLOSED when `close` waits for its callback. */
+  /** Aborts with KV_LOCK_LOST when the permit is lost, and with KV_CLOSED when a shutdown signals its holder. */
   get signal(): AbortSignal {
     return this.#lock.signal;
   }

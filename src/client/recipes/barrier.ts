@@ -80,7 +80,8 @@ export class Barrier {
     if (!(waitMs > 0)) throw usage(`barrier.wait: waitMs must be above 0, got ${waitMs}`);
     const subject = `the barrier ${formatKey(this.#fullName)}`;
     using call = new CallScope(this.#core, `the wait at ${subject}`, signal);
-    call.endOnDrain(this.#core, this.#core.drain.trackCaller());
+    // The arrival is a lock, which would delay the drain after the work that may need this wait has ended.
+    call.endWhenUnneeded(this.#core, this.#core.drain.trackCaller());
     const id = Buffer.alloc(16);
     this.#core.dispatcher.ports.random.fill(id);
     const participant = new Participant(this.#view, { name: this.#fullName, count: this.count }, id.toString('hex'));

@@ -1,9 +1,11 @@
 /** Ends a long-running recipe call when its signal aborts or its client closes, and retries its steps during outages. */
 
 import { onAbort } from '../../base/abort-listeners.ts';
+import type { TimerHandle } from '../../base/ports.ts';
 import { captureStack, KeyvalError, withCaller } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
+import { CHECK_MS } from '../drain.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
 
 /** The part of a client that recipes with locks use. */
@@ -21,16 +23,20 @@ export class CallScope implements Disposable {
   /** Ends the call because its client shuts down. */
   readonly close: () => void;
 
-  /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
+  /**
+   * @param subject Names the call in error messages, as in "the wait for the latch 'a'".
+   * @param isBusy Returns true if the call must outlast the client's first signals.
+   */
   constructor(
     core: Pick<RecipeCore<unknown>, 'dispatcher' | 'onClose'>,
     subject: string,
     signal: AbortSignal | undefined,
+    isBusy?: () => boolean,
   ) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
     this.close = (): void => this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
-    this.#cleanups.push(core.onClose(this.close));
+    this.#cleanups.push(core.onClose(isBusy === undefined ? this.close : () => isBusy() || this.close()));
     if (signal !== undefined)
       this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
   }
@@ -59,6 +65,16 @@ export class CallScope implements Disposable {
   /** Ends the call as soon as the client drains, unless `isBusy` then returns true. */
   endOnDrain(core: Pick<RecipeCore<unknown>, 'onDrain'>, isBusy?: () => boolean): void {
     this.#cleanups.push(core.onDrain(() => isBusy?.() || this.close()));
+  }
+
+  /** Like `endOnDrain`, but ends the call as soon as `isNeeded` returns false during the drain. */
+  endWhenUnneeded(core: Pick<RecipeCore<unknown>, 'onDrain'>, isNeeded: () => boolean): void {
+    let timer: TimerHandle | undefined;
+    const check = (): void => {
+      if (isNeeded()) timer = this.#ports.timers.after(CHECK_MS, check);
+      else this.close();
+    };
+    this.#cleanups.push(core.onDrain(check), () => timer?.cancel());
   }
 
   /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */

@@ -29,7 +29,7 @@ export interface PeriodRun {
   readonly key: string;
   /** The fencing token. It is greater than that of every earlier run. */
   readonly token: bigint;
-  /** Aborts when the lock is lost, the caller's signal aborts or the client closes. */
+  /** Aborts when the lock is lost, the caller's signal aborts or a shutdown signals the job. */
   readonly signal: AbortSignal;
   /** True until the lock is released or lost. Reading this property checks the lease against the local clock. */
   readonly held: boolean;
@@ -99,23 +99,25 @@ export async function oncePer(
   const { periodMs: _period, atMostOnce: _once, ...lockOptions } = options;
   // The options are checked here, because a period that is used up needs no lock.
   const { timeoutMs, failFast } = lockSettings(lockOptions, core.settings);
-  // A nested call that may still lock outlasts the start of `close`. If its body is running, its lock signals it.
+  // A call that may still lock outlasts the start of a shutdown. Once it has started, it is signalled as a job.
   const isAdmitted = core.drain.trackCaller();
-  const onClose: typeof core.onClose = (listener) => core.onClose(() => isAdmitted() || listener());
-  using call = new CallScope({ dispatcher: core.dispatcher, onClose }, `the run of ${formatKey(name)}`, options.signal);
-  const { signal } = call;
   let hasStarted = false;
-  call.endOnDrain(core, () => hasStarted || isAdmitted());
+  const isBusy = (): boolean => hasStarted || isAdmitted();
+  using call = new CallScope(core, `the run of ${formatKey(name)}`, options.signal, isBusy);
+  const { signal } = call;
+  call.endOnDrain(core, isBusy);
   try {
     if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
     await using lock = await core.lock(name, { ...lockOptions, fetch: false, signal });
     call.endOn(lock.signal);
     if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
+    signal.throwIfAborted();
     hasStarted = true;
+    using running = core.drain.enter([lock], true);
+    running.onStop = call.close;
     await marker.start(lock, { timeoutMs, failFast }).catch(throwAsLoss);
     signal.throwIfAborted();
     lock.throwIfLost();
-    using running = core.drain.enter([lock]);
     await runJob(core, relativeName, lock, signal, (run) =>
       running.run(() => body(Object.assign(run, { period: marker.period }))),
     );
@@ -130,11 +132,11 @@ export async function oncePer(
 
 /**
  * @internal Calls `body` with a run that `lock` fences.
- * @throws the reason of `signal` if `body` could see it abort, because it may then have returned early. During
- *   `Client.drain`, it is enough that the signal has aborted.
+ * @throws the reason of `signal` if `body` could see it abort, because it may then have returned early. During a
+ *   shutdown, it is enough that the signal has aborted.
  */
 export async function runJob(
-  core: Pick<ClientCore<unknown>, 'onDrain'>,
+  core: Pick<ClientCore<unknown>, 'onDrain' | 'onClose'>,
   name: string,
   lock: Lock<unknown>,
   signal: AbortSignal,
@@ -158,17 +160,20 @@ export async function runJob(
     if (!wasNoticed) noticedSignals.delete(run);
     return fields;
   };
-  const unlisten = core.onDrain(() => noticedSignals.set(run, signal));
+  const subscriptions = [core.onDrain, core.onClose].map((on) => on(() => noticedSignals.set(run, signal)));
   try {
     await body(Object.defineProperty(run, 'toJSON', { value: toJSON }));
     throwIfStoppedEarly(run);
   } finally {
-    unlisten();
+    for (const unsubscribe of subscriptions) unsubscribe();
     noticedSignals.set(run, signal); // The span of an abandoned callback must fail when it returns.
   }
 }
 
-/** The signal of each run whose callback has read it or has found its lock lost, or whose client drains. */
+/**
+ * The signal of each run whose client shuts down, or whose callback has read it or has found its lock lost. Outside a
+ * shutdown, a run that ignores its signal can therefore succeed although it has exceeded `maxHoldMs`.
+ */
 const noticedSignals: WeakMap<object, AbortSignal> = new WeakMap();
 
 /** @internal Throws the reason of a run's signal if that may be why its callback has returned. */

@@ -4,6 +4,7 @@ import { instantAt, withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { RunningCall } from '../drain.ts';
 import type { Lock } from '../locks/lock.ts';
+import { keyvalErrorsIn } from '../requests/error-classification.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { errorTextWithCauses, reportFailure } from './callback-failures.ts';
 import { runJob } from './once-per.ts';
@@ -44,7 +45,7 @@ export async function runAttempt(
 ): Promise<Outcome> {
   const { core, subject, relativeName, call, body } = job;
   const { clock, timers } = core.dispatcher.ports;
-  using scope = new CallScope(core, subject, undefined);
+  using scope = new CallScope(core, subject, undefined, () => true);
   scope.endOn(call.signal);
   scope.endOn(lock.signal);
   const startMs = clock.monotonicMs();
@@ -64,7 +65,9 @@ export async function runAttempt(
   } catch (thrown) {
     const error = unwrapAbort(thrown, scope.signal);
     // A shutdown uses up no attempt, because a rolling deployment may interrupt one process after another.
-    const isHandedOver = !hasStarted || (call.signal.aborted && !atMostOnce);
+    // Before its signal, `close` can still fail a run by rejecting a call such as a wait at a barrier.
+    const isRejected = core.drain.isClosing && keyvalErrorsIn(error).some(({ code }) => code === 'KV_CLOSED');
+    const isHandedOver = !hasStarted || ((call.signal.aborted || isRejected) && !atMostOnce);
     const isExpected = isHandedOver && call.signal.aborted && error === scope.signal.reason;
     const ended = { ...started, result: 'failed', durationMs: elapsedMs(), error: errorTextWithCauses(error) } as const;
     return { ended, isHandedOver, failure: isExpected ? null : { error } };

@@ -73,7 +73,9 @@ export async function schedule(
   const policy = parsePolicy(subject, options);
   const times = parseTimes(subject, options ?? {}, core.dispatcher.ports.clock.unixMs());
   lockSettings(options, core.settings);
-  using call = new CallScope(core, subject, options.signal);
+  let scheduler: Scheduler | undefined;
+  const isRunning = (): boolean => scheduler?.isRunning === true;
+  using call = new CallScope(core, subject, options.signal, isRunning);
   call.signal.throwIfAborted();
   using turns = new Turns(core.dispatcher, name, call.signal);
   if (times.warning !== undefined) core.warn(usage(`${subject}: ${times.warning}`));
@@ -83,13 +85,11 @@ export async function schedule(
         `${subject} was already started on this client, and each occurrence calls only one of the callbacks; give each job its own name, or abort the earlier call's signal first`,
       ),
     );
-  const scheduler = new Scheduler(
-    { core, view, name, relativeName, subject, options, body, call },
-    times,
-    policy,
-    turns,
-  );
-  return await runDetached(() => scheduler.run());
+  return await runDetached(() => {
+    scheduler = new Scheduler({ core, view, name, relativeName, subject, options, body, call }, times, policy, turns);
+    call.endOnDrain(core, isRunning);
+    return scheduler.run();
+  });
 }
 
 /** One hold of the schedule's lock. */
@@ -115,7 +115,7 @@ class Scheduler {
   #indexAtMs = 0;
   #hasIndexFailed = false;
   /** True from the start of a callback until its result is stored. */
-  #isRunning = false;
+  isRunning = false;
   /** How often this call has tried to replace the same revisions of the state and the control key. */
   #tries = { revisions: 0n, count: 0 };
 
@@ -135,10 +135,9 @@ class Scheduler {
   }
 
   async run(): Promise<never> {
-    const { core, call } = this.#job;
+    const { call } = this.#job;
     const polls = new Backoff({ baseMs: POLL_MS_MIN, capMs: 10_000, growsFirstDelay: true }, this.#ports.random);
     using control = this.#control;
-    call.endOnDrain(core, () => this.#isRunning);
     for (let wasBusy = false; ;) {
       const next: Next = await call.retry(() => this.#step(wasBusy), Infinity, this.#isTemporary);
       call.lastOutage = undefined; // An idle schedule must not retain an error with its stack.
@@ -188,8 +187,8 @@ class Scheduler {
     try {
       return (await this.#tryWithLock(state, revision)) ? 'continue' : 'busy';
     } finally {
-      this.#isRunning = false;
-      if (this.#job.core.drain.isGraceful) call.close();
+      this.isRunning = false;
+      if (this.#job.core.drain.phase !== 'open') call.close();
     }
   }
 
@@ -220,7 +219,8 @@ class Scheduler {
     const step = this.#decide(state);
     if (step.kind === 'sleep' || ((step.kind === 'run' || step.kind === 'manual') && !this.#turns.hasTurn)) return true;
     signal.throwIfAborted();
-    using running = core.drain.enter([lock]);
+    using running = core.drain.enter([lock], true);
+    running.onStop = call.close;
     const hold = { lock, running, previous: state?.last ?? null };
     if (step.kind === 'manual') await this.#runManually(hold, step.manual);
     else if (step.kind === 'manual-crash') await this.#recordManualCrash(lock, step.manual);
@@ -361,7 +361,7 @@ class Scheduler {
     // The entry precedes the callback, so that the history names a process that the callback crashes.
     const adding = this.#tryWrite(this.#records.addRun(entry, previous));
     if ((nextAtMs ?? Infinity) - this.#nowMs > HURRY_MS) await adding;
-    this.#isRunning = true;
+    this.isRunning = true;
     const outcome = await runAttempt(this.#job, lock, running, started, atMostOnce);
     this.#turns.onAttemptEnded(outcome.ended);
     return outcome;

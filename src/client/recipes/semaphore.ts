@@ -175,8 +175,8 @@ export class Semaphore {
   /**
    * Acquires a permit, runs `body`, and releases the permit when `body` returns or throws. Returns the result of
    * `body`. Losing the permit does not interrupt `body`, so fence its writes and pass on `permit.signal`.
-   * @throws KeyvalError KV_LOCK_LOST if the permit was lost before `body` finished, or if `body` read `permit.signal`
-   *   and `close` aborted it; the errors of {@link Semaphore.acquire}. An error thrown by `body` is rethrown.
+   * @throws KeyvalError KV_LOCK_LOST if the permit was lost before `body` finished, or if `body` returned after a
+   *   shutdown had aborted its signal; the errors of {@link Semaphore.acquire}. An error thrown by `body` is rethrown.
    * @example
    * ```ts
    * const shop = kv.namespace('{shop}/');
@@ -198,9 +198,9 @@ export class Semaphore {
       throw usage('withPermit requires a function as its last argument, after any options');
     await using permit = await this.#acquire(options as AcquireOptions);
     try {
-      const result = await this.#core.drain.track(() => body(permit), [permit]);
+      const result = await this.#core.drain.track(() => body(permit), [permit], true);
       permit.throwIfLost();
-      permit.unscoped.throwIfInterrupted();
+      permit.grant.throwIfInterrupted();
       return result;
     } catch (error) {
       throw addCallerToReason(error, permit);

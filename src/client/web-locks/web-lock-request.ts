@@ -63,7 +63,12 @@ export class WebLockRequest {
     const { signal, callback } = this.#arguments;
     const unlisten = signal === undefined ? ignore : onAbort(signal, () => this.#onAborted(signal.reason));
     const earlierSteps = this.#host.order.finished(this.#prefix);
-    this.#inOrder((outage) => this.#send(outage)).catch((error) => this.#fail(error));
+    // A drain sees only lock requests that were sent, so it must wait until this one has had its turn.
+    const { drain } = this.#host.core;
+    const sending = drain.phase === 'open' ? drain.enter([]) : null;
+    void this.#inOrder((outage) => this.#send(outage))
+      .catch((error) => this.#fail(error))
+      .finally(() => sending?.[Symbol.dispose]());
     const lock = await this.#grant.promise;
     await earlierSteps; // Callbacks for different names start in the order of their requests too.
     unlisten();
@@ -147,7 +152,7 @@ export class WebLockRequest {
     let isRunning = true;
     lock.on('lost', ({ error }) => isRunning && this.#lose(this.#lostError(error)));
     if (!lock.held) return;
-    using running = this.#host.core.drain.enter([lock]);
+    using running = this.#host.core.drain.enter([lock], true);
     const { stopSignal } = lock.grant;
     const onStop = (): void => {
       if (lock.held) this.#loss.abort(this.#lostError(stopSignal.reason));
@@ -167,10 +172,10 @@ export class WebLockRequest {
     outcome.then(this.#result.resolve, this.#result.reject);
   }
 
-  /** Returns the callback's result, or throws an AbortError if the callback may have stopped because of `close`. */
+  /** Returns the callback's result, or throws an AbortError if a shutdown has aborted its signal. */
   #unlessInterrupted(lock: Lock<unknown>, result: unknown): unknown {
     try {
-      lock.throwIfInterrupted();
+      lock.grant.throwIfInterrupted();
       return result;
     } catch (error) {
       throw this.#lostError(error as KeyvalError);
@@ -246,7 +251,7 @@ class GrantedWebLock implements WebLock {
   }
 
   get signal(): AbortSignal {
-    void this.#lock.signal; // This records the read and checks the lease, so that a synchronous loop notices an expiry.
+    void this.#lock.signal; // This checks the lease, so that a synchronous loop notices an expiry.
     return this.#signal;
   }
 
