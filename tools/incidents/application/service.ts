@@ -154,13 +154,19 @@ export class Service {
     return new Promise(() => undefined);
   }
 
-  async #runJob(instance: Instance, number: number, { scheduledAt }: ScheduledRun): Promise<void> {
+  async #runJob(instance: Instance, number: number, run: ScheduledRun): Promise<void> {
     const failure = this.#failureOf(instance);
     if (failure !== null) return failure;
-    const timeMs = scheduledAt.getTime();
+    const { clock, timers } = instance.client.dispatcher.ports;
+    const timeMs = run.scheduledAt.getTime();
+    const isLate = clock.unixMs() - timeMs > LATE_MS;
+    if (this.#story.runMs > 0) {
+      run.signal.throwIfAborted();
+      await new Promise<void>((resolve) => timers.after(this.#story.runMs, resolve));
+    }
     const numbers = this.completed.get(timeMs) ?? new Set();
     if (numbers.has(number)) this.counts.repeatedRuns += 1;
-    else if (instance.client.dispatcher.ports.clock.unixMs() - timeMs > LATE_MS) this.counts.lateRuns += 1;
+    else if (isLate) this.counts.lateRuns += 1;
     this.completed.set(timeMs, numbers.add(number));
   }
 

@@ -20,6 +20,8 @@ export interface Story {
   readonly count: number;
   readonly intervalMs: number;
   readonly atMostOnce: boolean;
+  /** How long a scheduled run takes. A run that takes time checks its signal at its start, and then finishes. */
+  readonly runMs: number;
   /** The simulator has a network and a memory limit. Only the clock of `testCluster` can skip hours. */
   readonly stage: 'simulator' | 'test clock';
   readonly events: readonly [{ readonly type: EventType; readonly ms: number; readonly addsProcess: boolean }];
@@ -74,6 +76,8 @@ const EVENTS: Weighted<EventType> = [
 /** The limits that keep a story cheap: of the schedules or items in all processes, and of their runs per minute. */
 const CALLS_MAX = 8000;
 const RUNS_PER_MINUTE_MAX = 4000;
+/** The longest run. It ends well within the timeout of `close`. */
+const RUN_MS_MAX = 3000;
 /** From this number of schedules or items, a story needs the memory limit of the simulator. */
 const MANY = 1000;
 
@@ -104,7 +108,11 @@ export function drawStory(seed: number): Story {
       : longMs;
   const addsProcess = type === 'database outage' && random.float() < 0.5;
   const atMostOnce = work === 'schedules' && random.float() < 0.3;
-  return { seed, processes, work, count, intervalMs, atMostOnce, stage, events: [{ type, ms, addsProcess }] };
+  // On the test clock, no time would pass while the story waits for a process to stop.
+  const stopsDuringRuns =
+    work === 'schedules' && stage === 'simulator' && ['deployment', 'scaling down'].includes(type);
+  const runMs = stopsDuringRuns ? Math.min(intervalMs / 2, RUN_MS_MAX) : 0;
+  return { seed, processes, work, count, intervalMs, atMostOnce, runMs, stage, events: [{ type, ms, addsProcess }] };
 }
 
 export function kindOf({ work, intervalMs, events: [{ type }] }: Story): string {
@@ -117,10 +125,12 @@ export function describeStory({
   count,
   intervalMs,
   atMostOnce,
+  runMs,
   stage,
   events: [event],
 }: Story): string {
   const times = work === 'items' ? '' : ` every ${intervalMs / 1000} s${atMostOnce ? ', atMostOnce' : ''}`;
+  const runs = runMs > 0 ? `, runs of ${runMs / 1000} s` : '';
   const after = event.addsProcess ? ', then another process' : '';
-  return `processes=${processes}, ${work}=${count}${times}, ${stage}: ${event.type} for ${event.ms / 1000} s${after}`;
+  return `processes=${processes}, ${work}=${count}${times}${runs}, ${stage}: ${event.type} for ${event.ms / 1000} s${after}`;
 }
