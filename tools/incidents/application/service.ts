@@ -13,6 +13,8 @@ export interface Instance {
   readonly health: Health;
   /** For each item that the process works on, the function that fails its callback. */
   readonly items: Set<(error: Error) => void>;
+  /** The number of scheduled runs in progress. */
+  runs: number;
 }
 
 const LATE_MS = 5000;
@@ -78,7 +80,7 @@ export class Service {
   async start(health: Health = 'healthy'): Promise<Instance> {
     const { work, count, intervalMs, atMostOnce } = this.#story;
     const client = await this.#stage.connect();
-    const instance: Instance = { client, health, items: new Set() };
+    const instance: Instance = { client, health, items: new Set(), runs: 0 };
     this.instances.add(instance);
     const { dispatcher } = client;
     const submit = dispatcher.submit.bind(dispatcher);
@@ -100,7 +102,11 @@ export class Service {
     return instance;
   }
 
+  /** Stops a process. If runs take time, it waits up to one interval for a moment at which one is in progress. */
   async stop(instance: Instance): Promise<void> {
+    const { runMs, intervalMs } = this.#story;
+    for (let ms = 0; runMs > 0 && instance.runs === 0 && ms < intervalMs; ms += runMs / 2)
+      await this.#stage.sleep(runMs / 2);
     this.#forget(instance);
     await instance.client.close();
   }
@@ -162,7 +168,9 @@ export class Service {
     const isLate = clock.unixMs() - timeMs > LATE_MS;
     if (this.#story.runMs > 0) {
       run.signal.throwIfAborted();
+      instance.runs += 1;
       await new Promise<void>((resolve) => timers.after(this.#story.runMs, resolve));
+      instance.runs -= 1;
     }
     const numbers = this.completed.get(timeMs) ?? new Set();
     if (numbers.has(number)) this.counts.repeatedRuns += 1;

@@ -109,8 +109,7 @@ export function drawStory(seed: number): Story {
   const addsProcess = type === 'database outage' && random.float() < 0.5;
   const atMostOnce = work === 'schedules' && random.float() < 0.3;
   // On the test clock, no time would pass while the story waits for a process to stop.
-  const stopsDuringRuns =
-    work === 'schedules' && stage === 'simulator' && ['deployment', 'scaling down'].includes(type);
+  const stopsDuringRuns = isFrequent && ['deployment', 'scaling down'].includes(type);
   const runMs = stopsDuringRuns ? Math.min(intervalMs / 2, RUN_MS_MAX) : 0;
   return { seed, processes, work, count, intervalMs, atMostOnce, runMs, stage, events: [{ type, ms, addsProcess }] };
 }
