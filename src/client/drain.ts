@@ -38,6 +38,8 @@ export type Caller = RunningCall | undefined;
 /** Returns the error with which a closing client rejects a caller's lock request, or null if it admits the request. */
 export type LockGate = (caller: Caller) => KeyvalError | null;
 
+const NO_LOCKS: RunningCall['locks'] = [];
+
 class RunningCalls extends Bag<RunningCall> {
   /** How many of the calls have started a callback. */
   callbacks = 0;
@@ -49,7 +51,8 @@ class RunningCalls extends Bag<RunningCall> {
  * so a shutdown signals it late.
  */
 export class RunningCall implements Disposable {
-  readonly locks: readonly { readonly grant: HeldLock }[];
+  /** Empty after the call has ended. A lock refers to its caller, so a chain of calls would otherwise retain them all. */
+  locks: readonly { readonly grant: HeldLock }[];
   readonly #calls: RunningCalls;
   parent: Caller = contexts.getStore()?.call;
   /** Like `parent`, but after this call has ended, it is the nearest ancestor that was still running then. */
@@ -90,6 +93,7 @@ export class RunningCall implements Disposable {
     if (this.#calls.delete(this) && this.#hasCallback) this.#calls.callbacks -= 1;
     this.parent = undefined;
     while (this.ancestor?.place === -1) this.ancestor = this.ancestor.ancestor;
+    this.locks = NO_LOCKS;
     this.onStop = null;
     this.onEnd?.();
   }

@@ -60,6 +60,25 @@ test('a client does not retain the context of the request that opened it and too
   t.pass();
 });
 
+test('a lock callback that schedules the next one does not retain the locks of its predecessors', async (t) => {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc');
+  const kv = await file.client();
+  const grants: WeakRef<object>[] = [];
+  const step = (): Promise<void> =>
+    kv.lock('loop', async ({ grant }) => {
+      if (grants.push(new WeakRef(grant)) < 10) setImmediate(step);
+      else
+        await until(() => {
+          collect();
+          return grants[0]?.deref() === undefined;
+        }).then(resolve, reject);
+    });
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  await step();
+  await t.notThrowsAsync(promise);
+});
+
 test('runWithoutContext has no context even if keyval was loaded during a request', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'keyval-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
