@@ -31,14 +31,14 @@ import type { ClientPorts } from './connection/node-link.ts';
 import { type Content, type Entry, type Outline, Shape, type SwapResult } from './connection/reply-decoders.ts';
 import type { ClientEvents } from './events.ts';
 import {
-  bufferCodec,
   type Codec,
   decodeValue,
   encodeIncrement,
   encodeTtl,
   encodeValue,
+  rawBytesCodec,
+  rawTextCodec,
   type Stated,
-  stringCodec,
 } from './input/codecs.ts';
 import { applyFence, requireRevision } from './input/fence.ts';
 import { type Key, keyText } from './input/key-buffer.ts';
@@ -101,7 +101,7 @@ import { awaitAllWrites, validateKeys } from './requests/many-keys.ts';
 import { Operation } from './requests/operation.ts';
 import { Requester } from './requests/requester.ts';
 import { listEntries, type RangeOptions, type ScanOptions } from './requests/scan.ts';
-import type { Inclusion, ScannedEntry } from './requests/scan-entries.ts';
+import type { ScannedEntry } from './requests/scan-entries.ts';
 import type { AtomicOperation, AtomicResult } from './transactions/operations.ts';
 import { type AcceptValues, runAtomic, runTransaction, type TransactionParts } from './transactions/run.ts';
 import type { Transaction } from './transactions/transaction.ts';
@@ -757,13 +757,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return listEntries('range', this.#requester, options) as AsyncIterable<ScannedEntry<V>>;
   }
 
-  /** @internal Like `scan` or `range`, for the entries that `includes` accepts. Only those count towards `limit`. */
-  listWhere(
-    method: 'scan' | 'range',
-    options: RangeOptions,
-    includes: (entry: ScannedEntry<V>) => Inclusion,
-  ): AsyncIterable<ScannedEntry<V>> {
-    return listEntries(method, this.#requester, options, undefined, includes);
+  /** @internal Like `scan` or `range`, but omits keyval's own records even with a raw codec. */
+  listValues(method: 'scan' | 'range', options: RangeOptions): AsyncIterable<ScannedEntry<V>> {
+    return listEntries(method, this.#requester, options, false);
   }
 
   /**
@@ -786,7 +782,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** @internal Like `deletePrefix`, but `remove` deletes or spares each key. See `SweptKeys.remove`. */
   sweep(prefix: Key, remove: (key: Buffer) => Promise<boolean>, options?: RequestOptions): Promise<number> {
     const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
-    const listed = listEntries('scan', this.#requester, listing, this.#requester.freshReadFlags);
+    const listed = listEntries('scan', this.#requester, listing, true, this.#requester.freshReadFlags);
     return this.#core.drain.track(() => {
       this.#core.dispatcher.announcements.add('delete-prefix', listing.prefix);
       this.#core.cache.lastValues?.invalidatePrefix(listing.prefix); // In an outage, the listing finds no key.
@@ -1056,7 +1052,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
 
   /** @internal The same keys and session with string values and fresh reads, for recipes. */
   get text(): TextView {
-    this.#text ??= this.#createView({ codec: stringCodec, readFlags: this.#requester.freshReadFlags });
+    this.#text ??= this.#createView({ codec: rawTextCodec, readFlags: this.#requester.freshReadFlags });
     return this.#text;
   }
 
@@ -1068,7 +1064,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     if (failFast) core.dispatcher.availability.monitor();
     // unstorage does not start a watch again after it has failed, so an adapter's watch waits for the cluster.
     const startOffline = core.settings.startOffline || failFast;
-    return this.#createView({ codec: stringCodec, readFlags: this.#requester.freshReadFlags, failFast, startOffline });
+    return this.#createView({ codec: rawTextCodec, readFlags: this.#requester.freshReadFlags, failFast, startOffline });
   }
 
   /** @internal What the client's namespaces share. */
@@ -1077,7 +1073,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     this.#namespaceHost ??= {
       client: this as NamespaceHost['client'],
       core,
-      bytes: this.#createView({ codec: bufferCodec }),
+      bytes: this.#createView({ codec: rawBytesCodec }),
       cached: new CachedCalls(core, (...args) => new CachedEntry(this.namespaceHost, ...args)),
       unsent: new Map(),
     };

@@ -29,6 +29,7 @@ const codec: Codec<Buffer> = {
     start === 0 && end > INLINE_VALUE_BYTES_MAX
       ? Buffer.from(bytes.buffer, bytes.byteOffset, end)
       : Buffer.from(bytes.subarray(start, end)),
+  isRaw: true,
 };
 
 /** The maximum number of concurrent key scans (prefix listings and prefix deletions). */

@@ -42,7 +42,7 @@ async function start(cluster: TestCluster, code: string, log?: (...words: string
 }
 
 async function valuesBelow(kv: Client, prefix: string): Promise<(string | null)[]> {
-  return (await Array.fromAsync(kv.scan({ prefix }))).map(({ value }) => value);
+  return (await Array.fromAsync(kv.text.scan({ prefix }))).map(({ value }) => value);
 }
 
 for (const [marker, key, value] of [

@@ -69,7 +69,7 @@ function untilQueued(run: ExampleRun, rival: Client, key: string): Promise<void>
 
 async function contents(client: Client): Promise<Record<string, { value: string | null; revision: bigint }>> {
   const entries: Record<string, { value: string | null; revision: bigint }> = {};
-  for await (const { key, value, revision } of client.scan()) entries[key] = { value, revision };
+  for await (const { key, value, revision } of client.text.scan()) entries[key] = { value, revision };
   return entries;
 }
 

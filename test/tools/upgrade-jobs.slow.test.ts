@@ -146,7 +146,7 @@ needs('git-history')(
     const stop = new AbortController();
     const tick = app.schedule('tick', { everyMs: 200, signal: stop.signal }, () => undefined);
     const readKeys = async (): Promise<string> =>
-      String(await Array.fromAsync(newClient.scan({ prefix: '{app}/' }), ({ key }) => key));
+      String(await Array.fromAsync(newClient.text.scan({ prefix: '{app}/' }), ({ key }) => key));
     while (!(await readKeys()).includes('{history}')) await sleep(50);
     await newClient.admin().pauseSchedule('{app}/tick');
     t.regex(await readKeys(), /\{control\}/);

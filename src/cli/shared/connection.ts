@@ -4,6 +4,7 @@ import { isWeakSecret, WEAK_SECRET_ADVICE } from '../../base/weak-secret.ts';
 import type { Client } from '../../client/client.ts';
 import { waitForFirstConnection } from '../../client/first-connection.ts';
 import { connect, systemClient, systemSettings } from '../../client/index.ts';
+import { rawBytesCodec } from '../../client/input/codecs.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
 import { CONNECT_TIMEOUT_MS } from './client-configuration.ts';
@@ -42,7 +43,7 @@ export async function openClient(
       `the secret is short or easily guessed from a recorded login; for all nodes and clients, ${WEAK_SECRET_ADVICE}`,
     );
   const options: ConnectOptions<Uint8Array> = {
-    codec: 'buffer',
+    codec: rawBytesCodec,
     ...tlsOptionOf(values),
     connectTimeoutMs: timeoutMs ?? CONNECT_TIMEOUT_MS,
     ...(timeoutMs === undefined ? {} : { timeoutMs }),

@@ -8,6 +8,7 @@ import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Codec } from '../input/codecs.ts';
+import { isMarker, MARKER_BYTES } from '../namespaces/cached-markers.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { AssembledValue } from './fragmented-replies.ts';
 
@@ -34,7 +35,7 @@ export const Shape = {
 
 /** A key's value and metadata, as returned by `getEntry`. */
 export interface Entry<V> {
-  /** The value, decoded with the client's codec. */
+  /** The value, decoded with the client's codec. It is null while the key holds the placeholder of `cached`. */
   readonly value: V;
   /** The revision of the write that set this value. Pass it to `cas` or as `ifRevision` to make a write conditional. */
   readonly revision: bigint;
@@ -96,8 +97,10 @@ export function readGot<V>(
   if (shape === Shape.body) return bodyOf(frame);
   if (shape === Shape.content) return contentIn(buffer, bodyStart, bodyEnd);
   if ((flags & codec.GotFlag.value) === 0) return null;
-  const valueAt = (flags & codec.GotFlag.stale) === 0 ? codec.GOT_VALUE : codec.GOT_STALE_VALUE;
-  const value = decode.decode(buffer, bodyStart + valueAt, bodyEnd);
+  const at = bodyStart + ((flags & codec.GotFlag.stale) === 0 ? codec.GOT_VALUE : codec.GOT_STALE_VALUE);
+  // Comparing the length here saves nearly every get a call.
+  const isHidden = bodyEnd - at === MARKER_BYTES && !decode.isRaw && isMarker(buffer, at, bodyEnd);
+  const value = isHidden ? (null as V) : decode.decode(buffer, at, bodyEnd);
   return shape === Shape.value ? value : entryOf(buffer, bodyStart, value);
 }
 
@@ -127,7 +130,9 @@ export function readCopy<V>(
   ttlMs: number = readU48(bytes, start + codec.GOT_TTL),
 ): V | Entry<V> | null {
   if (((bytes[start] as number) & codec.GotFlag.value) === 0) return null;
-  const value = decode.decode(bytes, copyValueStart(bytes, start), end);
+  const at = copyValueStart(bytes, start);
+  const isHidden = end - at === MARKER_BYTES && !decode.isRaw && isMarker(bytes, at, end);
+  const value = isHidden ? (null as V) : decode.decode(bytes, at, end);
   if (shape === Shape.value) return value;
   return { value, revision: readBigU64(bytes, start + codec.GOT_EPOCH), ttlMs: ttlMs === 0 ? null : ttlMs, staleMs };
 }

@@ -2,13 +2,16 @@
  * The codecs that convert values to and from bytes (UTF-8 strings, raw buffers and JSON), and the encoding of the
  * values, TTLs and increments in requests.
  */
+import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
 import { describeValue } from '../../base/option-table.ts';
 import { PackedError, packedTypeOf } from '../../base/packed.ts';
+import { printable } from '../../base/printable.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { isMarker } from '../namespaces/cached-markers.ts';
 import type { Key } from './key-buffer.ts';
-import { formatKey, withKeyInMessage } from './key-in-errors.ts';
+import { withKeyInMessage } from './key-in-errors.ts';
 
 /**
  * Converts values to and from the bytes that the cluster stores. Pass one as the `codec` option of `connect`.
@@ -28,6 +31,11 @@ export interface Codec<V> {
    * Decodes the value in `bytes[start, end)`. The client reuses the array, so copy any bytes that the result retains.
    */
   decode(bytes: Uint8Array, start: number, end: number): V;
+  /**
+   * @internal True for the codecs of keyval's own readers, such as recipes, gateways and the CLI. They see the keys as
+   * they are stored, including keyval's own records, and their watches report a large value as null.
+   */
+  readonly isRaw?: true;
 }
 
 /**
@@ -96,6 +104,16 @@ export class TextReader {
 
 const reader = new TextReader();
 
+/** @throws KeyvalError KV_USAGE unless the bytes are UTF-8, which those of a Redis collection never are. */
+function decodeText(bytes: Uint8Array, start: number, end: number): string {
+  const text = reader.read(bytes, start, end);
+  // Every invalid sequence becomes U+FFFD, and looking for that is faster than validating the bytes.
+  if (!text.includes('\ufffd') || isUtf8(bytes.subarray(start, end))) return text;
+  throw undecodableError(
+    describeCollection(bytes.subarray(start, end)) ?? "it is not UTF-8; read it with codec 'buffer'",
+  );
+}
+
 export const stringCodec: Codec<string> = {
   encode: (value) => {
     if (typeof value !== 'string')
@@ -105,7 +123,7 @@ export const stringCodec: Codec<string> = {
     if (!value.isWellFormed()) throw usage('the value contains a lone surrogate, which UTF-8 cannot encode');
     return encoder.encode(value);
   },
-  decode: (bytes, start, end) => reader.read(bytes, start, end),
+  decode: decodeText,
 };
 
 export const bufferCodec: Codec<Uint8Array> = {
@@ -116,67 +134,93 @@ export const bufferCodec: Codec<Uint8Array> = {
   decode: (bytes, start, end) => Buffer.from(bytes.subarray(start, end)),
 };
 
-/** The `warn` functions of the clients that have reported an emptied Map or Set. */
-const warned: WeakSet<object> = new WeakSet();
+/** @internal The raw codec of recipes and adapters. It replaces invalid UTF-8, so that a foreign value stops neither. */
+export const rawTextCodec: Codec<string> = {
+  encode: stringCodec.encode,
+  decode: (bytes, start, end) => reader.read(bytes, start, end),
+  isRaw: true,
+};
 
-/** @internal The codec 'json'. Clients do not share an instance, because it warns through its client. */
-export class JsonCodec implements Codec<unknown> {
-  warn: ((warning: KeyvalError) => void) | null = null;
+/** @internal */
+export const rawBytesCodec: Codec<Uint8Array> = { ...bufferCodec, isRaw: true };
 
-  encode(value: unknown): Uint8Array {
+export const jsonCodec: Codec<unknown> = {
+  encode: (value) => {
     const text = jsonOf(value); // JSON.stringify escapes lone surrogates, so they survive the round trip.
     if (text === undefined) throw usage(`JSON cannot represent ${describe(value)}`);
-    if (text.includes('{}')) this.#warnIfEmptied(value);
-    return encodeShort(text) ?? encoder.encode(text);
-  }
-
-  decode(bytes: Uint8Array, start: number, end: number): unknown {
+    let loss: Loss | null = null;
     try {
-      return JSON.parse(reader.read(bytes, start, end));
-    } catch (error) {
-      throw decodeError(error, describeCollection(bytes.subarray(start, end)));
-    }
-  }
-
-  #warnIfEmptied(value: unknown): void {
-    const { warn } = this;
-    if (warn === null || warned.has(warn)) return;
-    let found: Emptied | null = null;
-    try {
-      found = findEmptied(value);
+      loss = findLoss(value, '');
     } catch {
       // A getter that fails on its second call must not fail the write.
     }
-    if (found === null) return;
-    warned.add(warn);
-    const fix = found.type === 'Map' ? 'Object.fromEntries(map)' : '[...set]';
-    const text = `the JSON codec stores the ${found.type} at ${formatKey(`value${found.path}`)} as {}, which loses its contents; convert it first, as in ${fix}`;
-    // A listener may call the client, which is in the middle of a write.
-    queueMicrotask(() => warn(usage(text)));
-  }
-}
+    if (loss === null) return encodeShort(text) ?? encoder.encode(text);
+    throw usage(
+      `JSON cannot represent ${loss.what} at value${printable(loss.path.slice(0, PATH_LENGTH_MAX))}; ${loss.fix}`,
+    );
+  },
+  decode: (bytes, start, end) => {
+    const text = decodeText(bytes, start, end);
+    try {
+      return JSON.parse(text);
+    } catch {
+      // The SyntaxError quotes the value.
+      throw undecodableError("it is not JSON; read it with codec 'string', or overwrite it");
+    }
+  },
+};
 
-interface Emptied {
-  readonly type: 'Map' | 'Set';
+const PATH_LENGTH_MAX = 300;
+
+/** A part of a value that `JSON.stringify` silently replaces with something else. */
+interface Loss {
+  readonly what: string;
+  readonly fix: string;
   readonly path: string;
 }
 
-/** Returns the first Map or Set that has contents and that `JSON.stringify` writes as {}, or null if there is none. */
-function findEmptied(given: unknown): Emptied | null {
-  if (typeof given !== 'object' || given === null || types.isDate(given) || ArrayBuffer.isView(given)) return null;
-  const { toJSON } = given as { toJSON?: unknown };
-  const value = typeof toJSON === 'function' ? toJSON.call(given) : given;
+/**
+ * Returns the first Map, Set, Error or number that is not finite in a value without cycles, or null if there is none.
+ * `name` is the argument for its `toJSON`. This walk costs a fraction of a replacer for `JSON.stringify`.
+ */
+function findLoss(given: unknown, name: string | number): Loss | null {
+  let value = given as Record<string, unknown> | number | null;
+  if (typeof value === 'object' && typeof value?.toJSON === 'function') {
+    if (value.toJSON === Date.prototype.toJSON || value.toJSON === Buffer.prototype.toJSON) return null;
+    value = value.toJSON(String(name));
+  }
+  if (typeof value === 'number')
+    return Number.isFinite(value) ? null : { what: `${value}`, fix: 'store null or a string instead', path: '' };
   if (typeof value !== 'object' || value === null) return null;
-  const names = Array.isArray(value) ? null : Object.keys(value);
-  const { length } = names ?? value;
-  if (length === 0 && value.size > 0 && (types.isMap(value) || types.isSet(value)))
-    return { type: types.isMap(value) ? 'Map' : 'Set', path: '' };
-  for (let index = 0; index < length; index += 1) {
-    const name = names?.[index] ?? index;
-    const found = findEmptied(value[name]);
-    if (found !== null) return { ...found, path: `.${name}${found.path}` };
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length; index += 1) {
+      const part: unknown = value[index];
+      const loss = mayBeLost(part) ? findLoss(part, index) : null;
+      if (loss !== null) return { ...loss, path: `[${index}]${loss.path}` };
+    }
+    return null;
+  }
+  const lost = value.constructor === Object ? null : lossOfInstance(value);
+  if (lost !== null) return lost;
+  for (const field in value) {
+    const part = value[field];
+    const loss = mayBeLost(part) ? findLoss(part, field) : null;
+    if (loss !== null && Object.hasOwn(value, field)) return { ...loss, path: `.${field}${loss.path}` };
   }
   return null;
+}
+
+function mayBeLost(value: unknown): boolean {
+  return typeof value === 'object' || (typeof value === 'number' && !Number.isFinite(value));
+}
+
+/** It does not rely on `instanceof`, because a value can come from another realm, such as Jest's sandbox. */
+function lossOfInstance(value: object): Loss | null {
+  if (value instanceof Error || Error.isError(value))
+    return { what: 'the Error', fix: 'store the fields that you need, such as its message', path: '' };
+  if (!(Symbol.iterator in value)) return null;
+  if (types.isMap(value)) return { what: 'the Map', fix: 'convert it with Object.fromEntries(map)', path: '' };
+  return types.isSet(value) ? { what: 'the Set', fix: 'convert it with [...set]', path: '' } : null;
 }
 
 function jsonOf(value: unknown): string | undefined {
@@ -198,27 +242,30 @@ const COLLECTION_READS = {
   zset: ['sorted set', 'ZRANGE'],
 } as const;
 
-/** Explains why a Redis collection is not JSON. Returns null for any other value (Y4). */
+/** Explains how to read a Redis collection. Returns null for any other value (Y4). */
 function describeCollection(value: Uint8Array): string | null {
   try {
     const type = packedTypeOf(value);
     if (type === null || type === 'string') return null;
     const [name, command] = COLLECTION_READS[type];
-    return `it is a Redis ${name}, not JSON; read it with ${command} in a Redis client, or store JSON with SET`;
+    return `it is a Redis ${name}; read it with ${command} in a Redis client, or copy its bytes with codec 'buffer'`;
   } catch (error) {
     if (error instanceof PackedError) return null;
     throw error;
   }
 }
 
+function undecodableError(reason: string): KeyvalError {
+  return usage(`the codec cannot decode the stored value: ${reason}`);
+}
+
 /**
- * Wraps an exception from a codec's `decode` in a KV_USAGE error, whose message gives `reason` or else the exception's
- * message. A KeyvalError is returned unchanged.
+ * Replaces an exception from a codec's `decode` with a KV_USAGE error that has only its name, because its message and
+ * properties may quote the value. A KeyvalError is returned unchanged.
  */
-export function decodeError(cause: unknown, reason: string | null = null): KeyvalError {
-  if (cause instanceof KeyvalError) return cause;
-  const text = reason ?? (cause instanceof Error ? cause.message : String(cause));
-  return new KeyvalError('KV_USAGE', `the codec cannot decode the stored value: ${text}`, { cause });
+export function decodeError(thrown: unknown): KeyvalError {
+  if (thrown instanceof KeyvalError) return thrown;
+  return undecodableError(`it threw ${describe(thrown)}; read the value with codec 'buffer', and decode it to see why`);
 }
 
 function describe(value: unknown): string {
@@ -257,6 +304,11 @@ export function decodeValue<V>(codec: Codec<V>, bytes: Uint8Array | null, key: K
   } catch (error) {
     throw withKeyInMessage(decodeError(error), key);
   }
+}
+
+/** Like `decodeValue`, for the value of a key, where a marker of `cached` means that there is none. */
+export function decodeStored<V>(codec: Codec<V>, bytes: Uint8Array | null, key: Key): V | null {
+  return bytes === null || (isMarker(bytes) && !codec.isRaw) ? null : decodeValue(codec, bytes, key);
 }
 
 /**

@@ -16,7 +16,7 @@ import type { TlsSettings } from '../../base/ports.ts';
 import { normalizeSecret } from '../../base/secret.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
-import { bufferCodec, type Codec, JsonCodec, stringCodec } from './codecs.ts';
+import { bufferCodec, type Codec, jsonCodec, stringCodec } from './codecs.ts';
 import { type Endpoint, type HostAndPort, hasTlsScheme, isOptionsObject, parseEndpoints } from './endpoints.ts';
 import { validateLease } from './lock-options.ts';
 import { validateOptions } from './request-options.ts';
@@ -272,7 +272,7 @@ export function clientSettings<V>(
 /** @throws KeyvalError KV_USAGE if no codec has this name. */
 export function codecOf<V>(codec: ConnectOptions<V>['codec']): Codec<V> {
   if (typeof codec === 'object') return codec;
-  const named = { string: stringCodec, buffer: bufferCodec, json: new JsonCodec() };
+  const named = { string: stringCodec, buffer: bufferCodec, json: jsonCodec };
   const name = codec ?? 'string';
   if (!Object.hasOwn(named, name)) throw usage(`unknown codec '${name}'; use string, buffer or json`);
   return named[name] as Codec<unknown> as Codec<V>;

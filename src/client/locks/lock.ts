@@ -50,7 +50,7 @@ export interface LockHost<V, Input = V> {
   release(held: HeldLock, options: { readonly confirm?: boolean }): Promise<void> | undefined;
   store(held: HeldLock, value: Input, ttlMs: number | undefined): Promise<void>;
   storeBytes(held: HeldLock, bytes: Uint8Array, ttlMs: number | undefined): Promise<void>;
-  decode(bytes: Uint8Array): V;
+  decode(bytes: Uint8Array, key: Key): V | null;
   /**
    * Changes the lock's mode and returns the key's value and revision. Returns null if no value was fetched, an error if
    * the durable store lacks the key's last change, and undefined if the read failed for another reason.
@@ -273,7 +273,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   get value(): V | null {
     const { bytes } = this.#fetched;
-    return bytes === null ? null : this.#values.decode(bytes);
+    return bytes === null ? null : this.#values.decode(bytes, this.key);
   }
 
   /**

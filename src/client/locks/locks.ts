@@ -10,7 +10,7 @@ import { WriteFlag } from '../../protocol/write.ts';
 import { delay, withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import type { Drain, LockGate } from '../drain.ts';
-import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
+import { type Codec, decodeStored, encodeTtl, encodeValue } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import {
@@ -218,8 +218,8 @@ export class Locks<V> implements LockHost<V> {
     }
   }
 
-  decode(bytes: Uint8Array): V {
-    return this.#codec.decode(bytes, 0, bytes.length);
+  decode(bytes: Uint8Array, key: Key): V | null {
+    return decodeStored(this.#codec, bytes, key);
   }
 
   /**

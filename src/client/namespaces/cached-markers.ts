@@ -7,6 +7,10 @@ export const NULL: Buffer = Buffer.from(`${START}\t\n`);
 /** Occupies a missing key during its computation, because the deletion of a missing key leaves no trace. */
 export const PLACEHOLDER: Buffer = Buffer.from(`${START} \n`);
 
-export function isMarker(bytes: Uint8Array): boolean {
-  return bytes.length === NULL.length && bytes[4] === NULL[4] && (NULL.equals(bytes) || PLACEHOLDER.equals(bytes));
+export const MARKER_BYTES: number = NULL.length;
+
+/** Returns true if `bytes` from `start` to `end` are one of the two markers. */
+export function isMarker(bytes: Uint8Array, start = 0, end: number = bytes.length): boolean {
+  if (end - start !== MARKER_BYTES || bytes[start + 4] !== NULL[4]) return false;
+  return NULL.compare(bytes, start, end) === 0 || PLACEHOLDER.compare(bytes, start, end) === 0;
 }

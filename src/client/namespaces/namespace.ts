@@ -320,7 +320,7 @@ export class Namespace<V = string, Input = V> {
 
   #list(method: 'scan' | 'range', options: RangeOptions): AsyncIterable<ScannedEntry<V>> {
     const scope = this.#scope;
-    const entries = this.#host.bytes.listWhere(method, scope.withRange(options, null), (entry) => scope.lists(entry));
+    const entries = this.#host.bytes.listValues(method, scope.withRange(options, null));
     return scopeEntries(scope, entries);
   }
 
@@ -564,7 +564,7 @@ async function* scopeEntries<V>(
 
 /** @internal Converts a watch of bytes in place, before it is read. */
 function scopeWatch<V>(scope: Scope<V>, watch: Watch<unknown>): Watch<V> {
-  watch.includes = (event) => scope.lists(event);
+  watch.isRaw = false;
   watch.convertWith(async (update: WatchUpdate<Uint8Array>) => {
     if (update.type !== 'changes') return update;
     return { ...update, events: await Promise.all(update.events.map((event) => scope.present(event))) };

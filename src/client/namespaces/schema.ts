@@ -5,6 +5,7 @@ import { printable } from '../../base/printable.ts';
 import { KeyvalError, withKey } from '../../errors.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
 import type { Key } from '../input/key-buffer.ts';
+import { formatKey } from '../input/key-in-errors.ts';
 
 /**
  * A validator that implements version 1 of Standard Schema, such as a schema of zod, valibot or ArkType.
@@ -45,24 +46,30 @@ const ISSUE_LENGTH_MAX = 300;
 
 /**
  * @internal Returns the schema's output for `value`, as a promise only if the schema is asynchronous.
- * @throws KeyvalError KV_USAGE if the value is invalid or the validator throws. Its message starts with `subject()`
- *   and ends with `advice()`.
+ * @param subject Names a value that is about to be written. It is null for a stored value, which no error may quote.
+ * @throws KeyvalError KV_USAGE if the value is invalid or the validator throws. Its message ends with `advice()`.
  */
 export function validate<V>(
   schema: Schema<unknown, V>,
   key: Key,
   value: unknown,
-  subject: () => string,
+  subject: (() => string) | null,
   advice?: () => string,
 ): V | Promise<V> {
-  const fail = (reason: string, cause: unknown): never => {
-    const text = `${subject()} does not match the schema: ${reason}${advice?.() ?? ''}`;
+  const fail = (reason: string, cause?: unknown): never => {
+    const name = subject?.() ?? `the stored value of ${formatKey(key)}`;
+    const text = `${name} does not match the schema: ${reason}${advice?.() ?? ''}`;
     throw withKey(new KeyvalError('KV_USAGE', text, { cause }), key);
   };
-  const onThrown = (cause: unknown): never =>
-    fail(`the validator threw ${shorten(cause instanceof Error ? String(cause) : 'an exception')}`, cause);
-  const outputOf = (result: SchemaResult<V>): V =>
-    result.issues ? fail(describeIssues(result.issues), { issues: result.issues }) : result.value;
+  const onThrown = (cause: unknown): never => {
+    if (subject === null) return fail(`the validator threw ${cause instanceof Error ? cause.name : 'an exception'}`);
+    return fail(`the validator threw ${shorten(cause instanceof Error ? String(cause) : 'an exception')}`, cause);
+  };
+  const outputOf = (result: SchemaResult<V>): V => {
+    if (!result.issues) return result.value;
+    const issues = subject === null ? Array.from(result.issues, withoutInput) : result.issues;
+    return fail(describeIssues(issues), { issues });
+  };
   let result: SchemaResult<V> | Promise<SchemaResult<V>>;
   try {
     result = runOutsideCall(() => schema['~standard'].validate(value));
@@ -72,10 +79,26 @@ export function validate<V>(
   return 'then' in result ? Promise.resolve(result).then(outputOf, onThrown) : outputOf(result);
 }
 
+/**
+ * Returns the path of an issue, with a message from the fields in which zod, valibot and ArkType describe the failed
+ * rule. The validator's own message, its other fields and the segments of its path may all contain the value.
+ */
+function withoutInput(issue: SchemaIssue): SchemaIssue {
+  const { expected, code, type } = issue as { expected?: unknown; code?: unknown; type?: unknown };
+  const rule = code ?? type;
+  const invalid = typeof rule === 'string' ? `invalid (${rule})` : 'invalid';
+  const message = typeof expected === 'string' ? `expected ${expected}` : invalid;
+  return { message, path: keysOf(issue) };
+}
+
+function keysOf({ path = [] }: SchemaIssue): PropertyKey[] {
+  return Array.from(path, (segment) => (typeof segment === 'object' ? segment.key : segment));
+}
+
 function describeIssues(issues: readonly SchemaIssue[]): string {
-  const shown = issues.slice(0, ISSUES_SHOWN_MAX).map(({ message, path = [] }) => {
-    const field = Array.from(path, (segment) => String(typeof segment === 'object' ? segment.key : segment)).join('.');
-    return shorten(field === '' ? message : `${field}: ${message}`);
+  const shown = issues.slice(0, ISSUES_SHOWN_MAX).map((issue) => {
+    const field = keysOf(issue).map(String).join('.');
+    return shorten(field === '' ? issue.message : `${field}: ${issue.message}`);
   });
   if (issues.length > shown.length) shown.push(`and ${issues.length - shown.length} more`);
   return shown.join('; ');

@@ -2,17 +2,16 @@
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
-import { usage } from '../../errors.ts';
-import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { type Codec, decodeValue, encodeValue, JsonCodec, stringCodec } from '../input/codecs.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
+import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
-import { matchStateKey, requireName } from '../recipes/names.ts';
+import { requireName } from '../recipes/names.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
-import { type Inclusion, withoutValue } from '../requests/scan-entries.ts';
+import { withoutValue } from '../requests/scan-entries.ts';
 import { isMarker } from './cached-markers.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
 import { SchemaWarnings, type Warn } from './schema-warnings.ts';
@@ -45,10 +44,12 @@ interface Listed<V> {
   readonly key: string;
   readonly keyBytes: Uint8Array;
   readonly value: V | null;
+  readonly error?: KeyvalError;
 }
 
 const JSON_ADVICE = "; the namespace reads values as strings, so use codec 'json' if the schema expects another type";
 const INHERITED_ADVICE = '; the namespace inherits its schema, so pass another schema or schema: null for other values';
+const STORED_ADVICE = '; overwrite or delete it, or inspect it without the schema';
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** @internal Errors name the full key, because that is the one that an operator can look up. */
@@ -68,7 +69,6 @@ export class Scope<V> {
     this.#prefixBytes = bytesOfPrefix(prefix);
     this.prefix = typeof prefix === 'string' ? prefix : this.#prefixBytes.slice();
     this.codec = codec;
-    if (codec instanceof JsonCodec) codec.warn ??= warn;
     this.schema = schema;
   }
 
@@ -83,8 +83,7 @@ export class Scope<V> {
       throw usage("namespace: pass the schema as an option, as in { codec: 'json', schema }");
     validateOptions(table, options);
     const codec = options?.codec === undefined ? this.codec : codecOf(options.codec);
-    const isSameCodec = codec === this.codec || (codec instanceof JsonCodec && this.codec instanceof JsonCodec);
-    const inherits = options?.schema === undefined && isSameCodec;
+    const inherits = options?.schema === undefined && codec === this.codec;
     const scope = new Scope(this.keyOf(prefix), codec, inherits ? this.schema : (options?.schema ?? null), this.#warn);
     // A caller that names the codec may mean the namespace for another type of value.
     if (inherits && options?.codec !== undefined) scope.#advice = INHERITED_ADVICE;
@@ -169,7 +168,7 @@ export class Scope<V> {
     // The decoded copy is what readers will see, and the caller cannot change it during an asynchronous validation.
     const stored = decodeValue(this.codec, bytes, key);
     if (isDeepStrictEqual(stored, value)) return { bytes, validated: whenAll(check(stored, subject)) };
-    // A codec can change a value, as JSON does with a Date or NaN, so that no reader would accept it.
+    // A codec can change a value, as JSON does with a Date, so that no reader would accept it.
     const changed = (): string => `${subject()} is changed by the codec, and then`;
     return { bytes, validated: whenAll([...check(value, subject), ...check(stored, changed)]) };
   }
@@ -187,17 +186,17 @@ export class Scope<V> {
     const value = decodeValue(this.codec, bytes, key);
     const { schema } = this;
     if (schema === null) return value as V;
-    const advice = (): string => (this.codec === stringCodec && isJson(value as string) ? JSON_ADVICE : this.#advice);
-    const subject = (): string => `the stored value of ${formatKey(key)}`;
+    const advice = (): string =>
+      this.codec === stringCodec && isJson(value as string) ? JSON_ADVICE : this.#advice || STORED_ADVICE;
     const check = (output: V): V => {
       this.#warnings ??= SchemaWarnings.of(this.#warn, schema);
       this.#warnings.check(key, bytes, value, output, async (sample) => {
         const stored = decodeValue(this.codec, sample, key);
-        return [stored, await validate(schema, key, stored, subject)];
+        return [stored, await validate(schema, key, stored, null)];
       });
       return output;
     };
-    const output = validate(schema, key, value, subject, advice);
+    const output = validate(schema, key, value, null, advice);
     return output instanceof Promise ? output.then(check) : check(output);
   }
 
@@ -212,24 +211,12 @@ export class Scope<V> {
     return results.some((result) => result instanceof Promise) ? Promise.all(results) : (results as (V | null)[]);
   }
 
-  /**
-   * Decides whether to list an entry, given its full key and its bytes. It omits the state of this namespace's jobs,
-   * and any other state of a recipe that the codec or schema rejects.
-   */
-  lists({ key, keyBytes, value }: Listed<unknown>): Inclusion {
-    const state = matchStateKey(key);
-    if (state === null) return true;
-    const isOwnJob = state.isJob && Buffer.byteLength(state.name) >= this.#prefixBytes.length;
-    if (value === null) return isOwnJob ? null : true;
-    const bytes = value as Buffer;
-    if (bytes.length > INLINE_VALUE_BYTES_MAX || !state.accepts(bytes)) return true;
-    return !isOwnJob && this.present({ key, keyBytes, value: bytes }).then((entry) => !('error' in entry));
-  }
-
   /** Returns an entry or event with the relative key and the decoded value, or with an `error` if that is invalid. */
   async present<T extends Listed<Uint8Array>>(listed: T): Promise<Omit<T, 'value'> & Listed<V>> {
     const keyBytes = listed.keyBytes.subarray(this.#prefixBytes.length);
-    const relative = { ...listed, key: utf8.decode(keyBytes), keyBytes, value: null } as Omit<T, 'value'> & Listed<V>;
+    const fields = listed.error === undefined ? listed : Object.defineProperty(listed, 'value', { value: null });
+    const relative = { ...fields, key: utf8.decode(keyBytes), keyBytes, value: null } as Omit<T, 'value'> & Listed<V>;
+    if (listed.error !== undefined) return withoutValue(relative, listed.error);
     try {
       return Object.assign(relative, { value: await this.decode(listed.keyBytes, listed.value) });
     } catch (error) {

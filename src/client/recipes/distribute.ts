@@ -184,7 +184,9 @@ class Member<V, I extends string | number> {
       if (update.type === 'reset') listed = new Map();
       if (update.type === 'synced' && isListing) this.#onListed(listed);
       isListing = update.type === 'reset' || (isListing && update.type !== 'synced');
-      for (const { type, key, value } of update.type === 'changes' ? update.events : []) {
+      for (const event of update.type === 'changes' ? update.events : []) {
+        const { type, key } = event;
+        const value = event.error ? null : event.value;
         const isNew = !listed.has(key);
         if (type === 'put') listed.set(key, value && Buffer.from(value));
         else listed.delete(key);

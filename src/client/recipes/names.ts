@@ -3,9 +3,17 @@
  * `NAME/KIND/PART/.keep`, where PART has no slash, so the key identifies the name and the part unambiguously.
  */
 import { startsWith } from '../../base/bytes.ts';
+import { isRecordName } from '../../base/history-keys.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX, SCHEDULE_LABELS } from '../../base/protected-keys.ts';
+import {
+  ELECTION_PREFIX,
+  HISTORY_PREFIX,
+  KEEP_SUFFIX,
+  SCHEDULE_INDEX_PREFIX,
+  SCHEDULE_LABELS,
+} from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { rejectOversizedKey } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { encodeHashes, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
@@ -136,20 +144,43 @@ export function stateKey(name: string, state: StateName, id = ''): string {
   return [statePrefix(name, STATE_FORMS[state].kind), statePart(state, id)].join('');
 }
 
-/** A key that a recipe could have written. */
-export interface StateMatch {
-  /** The recipe's name, with which the key starts. It is empty for an entry of the index of schedules. */
-  readonly name: string;
-  /** True for `schedule` and `distribute`. */
-  readonly isJob: boolean;
-  /** Returns true if the recipe could also have written this value. */
-  accepts(value: Buffer): boolean;
+/**
+ * Returns whether a key and its value have the form of one of keyval's own records, which a listing of the prefix with
+ * `prefixBytes` bytes omits. That is never so if the prefix itself names such records, as `NAME/rate/` does. Returns
+ * null if the value decides and `value` is null.
+ */
+export function isOwnRecord(
+  { key, keyBytes }: { readonly key: string; readonly keyBytes: Uint8Array },
+  value: Uint8Array | null,
+  prefixBytes: number,
+): boolean | null {
+  const form = recordFormOf(key, keyBytes);
+  if (form === null || prefixBytes >= Buffer.byteLength(form.folder)) return false;
+  if (form.value === null) return true;
+  if (value === null) return null;
+  if (value.length > INLINE_VALUE_BYTES_MAX) return false;
+  const bytes = Buffer.from(value.buffer, value.byteOffset, value.length);
+  return typeof form.value === 'function' ? form.value(bytes) : form.value.test(bytes.toString('latin1'));
 }
 
-/** Returns the recipe whose state a full key could be, or null if the key does not have such a form. */
-export function matchStateKey(key: string): StateMatch | null {
+/** Returns true if `isOwnRecord` can be true for this key. It is much cheaper. */
+export function mayBeOwnRecord(key: string): boolean {
+  return key.endsWith(KEEP_SUFFIX) || key.startsWith(ELECTION_PREFIX);
+}
+
+interface RecordForm {
+  /** The start of the key that identifies the kind of record, such as `NAME/rate`. */
+  readonly folder: string;
+  /** Accepts the values of such a record. It is null if the key alone identifies the record. */
+  readonly value: RegExp | ((value: Buffer) => boolean) | null;
+}
+
+/** Returns the form of the record that a full key could be, or null if keyval writes no such key. */
+function recordFormOf(key: string, keyBytes: Uint8Array): RecordForm | null {
+  if (key.startsWith(ELECTION_PREFIX)) return { folder: ELECTION_PREFIX, value: /^\{"round":\d+,"lastDone":/ };
   if (!key.endsWith(KEEP_SUFFIX)) return null;
-  if (key.startsWith(SCHEDULE_INDEX_PREFIX)) return { name: '', isJob: true, accepts: ({ length }) => length === 0 };
+  if (isRecordName(keyBytes)) return { folder: HISTORY_PREFIX, value: null };
+  if (key.startsWith(SCHEDULE_INDEX_PREFIX)) return { folder: SCHEDULE_INDEX_PREFIX, value: EMPTY };
   const path = key.slice(0, -KEEP_SUFFIX.length);
   const segmentAt = path.lastIndexOf('/') + 1;
   for (const { kind, label, id, value } of Object.values(STATE_FORMS)) {
@@ -159,9 +190,8 @@ export function matchStateKey(key: string): StateMatch | null {
     // A prefix that ends with a tag contains the name twice.
     const name = prefix.slice(0, prefix.endsWith('}/') ? (partAt - `/${kind}{}/`.length) / 2 : -`/${kind}/`.length);
     if (statePrefix(name, kind) !== prefix || nameProblem(name) !== null) continue;
-    const accepts = (bytes: Buffer): boolean =>
-      typeof value === 'function' ? value(bytes, key.slice(partAt)) : value.test(bytes.toString('latin1'));
-    return { name, isJob: kind === 'schedule' || kind === 'distribute', accepts };
+    const accepts = typeof value === 'function' ? (bytes: Buffer) => value(bytes, key.slice(partAt)) : value;
+    return { folder: `${name}/${kind}`, value: accepts };
   }
   return null;
 }

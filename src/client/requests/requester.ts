@@ -9,7 +9,7 @@ import { GETK } from '../../protocol/opcode.ts';
 import type { ClientCore } from '../client-core.ts';
 import { bindCodec } from '../connection/async-context.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
-import { bufferCodec, JsonCodec, stringCodec } from '../input/codecs.ts';
+import { bufferCodec, jsonCodec, rawBytesCodec, stringCodec } from '../input/codecs.ts';
 import { applyFence, requireRevision } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ClientSettings, freshReadFlagsOf, readFlagsOf } from '../input/options.ts';
@@ -43,10 +43,9 @@ export class Requester<V> {
     this.#timeoutMs = settings.isTimeoutDefault ? null : settings.timeoutMs;
     this.#clock = core.dispatcher.ports.clock;
     const { codec } = settings;
-    if (codec instanceof JsonCodec) codec.warn ??= core.warn;
-    const isCustom = !(codec instanceof JsonCodec || [stringCodec, bufferCodec].some((one: unknown) => one === codec));
+    const isCustom = !codec.isRaw && ![stringCodec, bufferCodec, jsonCodec].some((one: unknown) => one === codec);
     const submit = (operation: Operation, signal: AbortSignal | undefined): void => {
-      if (operation.opcode === op.GETK) operation.codec = isCustom ? bindCodec(codec) : codec;
+      if (operation.opcode === op.GETK) operation.codec ??= isCustom ? bindCodec(codec) : codec;
       operation.failsFast ??= settings.failFast;
       core.submit(operation, signal);
     };
@@ -153,6 +152,14 @@ export class Requester<V> {
   getListedEntry(key: Key, options: ReadOptions): Promise<Entry<V> | null> {
     return this.request(op.GETK, key, null, Shape.entry, options, (operation) => {
       operation.flags = this.readFlags(options) | LISTING_FLAG;
+    });
+  }
+
+  /** Like `getListedEntry`, for the stored bytes. */
+  getListedBytes(key: Key, options: ReadOptions): Promise<Uint8Array | null> {
+    return this.request(op.GETK, key, null, Shape.value, options, (operation) => {
+      operation.flags = this.readFlags(options) | LISTING_FLAG;
+      operation.codec = rawBytesCodec;
     });
   }
 

@@ -4,6 +4,8 @@ import { KeyvalError } from '../../errors.ts';
 import { VALUE_NOT_INCLUDED } from '../../protocol/client-codec.ts';
 import { type Codec, decodeError, TextReader } from '../input/codecs.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
+import { isMarker } from '../namespaces/cached-markers.ts';
+import { isOwnRecord, mayBeOwnRecord } from '../recipes/names.ts';
 
 /** A key returned by `scan` or `range`, with its value and metadata. */
 export interface ScannedEntry<V> {
@@ -24,11 +26,13 @@ export interface ScannedEntry<V> {
   readonly ttlMs: number | null;
 }
 
-/** @internal Whether a listing includes an entry. Null means that the value must be fetched to decide. */
-export type Inclusion = boolean | null | Promise<boolean>;
-
-/** An entry of a page. `large` means that its value did not fit and must be fetched separately. */
-export type PageEntry<V> = ScannedEntry<V> & { readonly large: boolean };
+/** An entry of a page. */
+export interface PageEntry<V> extends ScannedEntry<V> {
+  /** True if the value did not fit, and must be fetched separately. */
+  readonly large: boolean;
+  /** True for one of keyval's own records, and null if only the value, which the page lacks, can tell. */
+  isHidden?: boolean | null;
+}
 
 /** Sends the requests of one scan or range. */
 export interface PageReader<V> {
@@ -45,7 +49,8 @@ export interface PageReader<V> {
 const ENTRY_HEAD_BYTES = 20;
 
 /**
- * Decodes `count` entries, starting at `body[start]`. `values` is true if the request asked for values.
+ * Decodes `count` entries, starting at `body[start]`. `values` is true if the request asked for values. With
+ * `prefixBytes`, the length of the listed prefix, it marks keyval's own records instead of decoding them.
  * @throws KeyvalError KV_BAD_FRAME if the body is too short.
  */
 export function readEntries<V>(
@@ -54,6 +59,7 @@ export function readEntries<V>(
   count: number,
   codec: Codec<V>,
   values: boolean,
+  prefixBytes: number | null = null,
 ): PageEntry<V>[] {
   const text = new TextReader();
   const entries: PageEntry<V>[] = [];
@@ -78,8 +84,15 @@ export function readEntries<V>(
       ttlMs: ttl === 0 ? null : ttl,
       large: values && !included,
     };
+    let isHidden: boolean | null = false;
+    if (prefixBytes !== null) {
+      if (included && isMarker(body, keyEnd, at)) isHidden = true;
+      else if (mayBeOwnRecord(entry.key))
+        isHidden = isOwnRecord(entry, included ? body.subarray(keyEnd, at) : null, prefixBytes);
+      if (isHidden !== false) Object.assign(entry, { isHidden });
+    }
     try {
-      if (included) entry.value = codec.decode(body, keyEnd, at);
+      if (included && !isHidden) entry.value = codec.decode(body, keyEnd, at);
     } catch (error) {
       withoutValue(entry, withKeyInMessage(decodeError(error), keyBytes));
     }

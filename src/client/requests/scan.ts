@@ -11,18 +11,12 @@ import type { Entry } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ReadOptions, readKinds, validateOptions } from '../input/request-options.ts';
+import { isOwnRecord } from '../recipes/names.ts';
 import { requestBody } from './body-request.ts';
 import { type KeySpan, spanAfter, spanOf } from './key-span.ts';
 import { RangePages } from './range-pages.ts';
 import type { Requester } from './requester.ts';
-import {
-  type Inclusion,
-  type PageEntry,
-  type PageReader,
-  readEntries,
-  type ScannedEntry,
-  withoutValue,
-} from './scan-entries.ts';
+import { type PageEntry, type PageReader, readEntries, type ScannedEntry, withoutValue } from './scan-entries.ts';
 
 /** The options of `scan`. `timeoutMs` applies to each page. */
 export interface ScanOptions extends ReadOptions {
@@ -56,20 +50,21 @@ const DEFAULT_PAGE_SIZE = 1000;
 /** The number of entries whose values are read concurrently, if only a value decides whether to list its key. */
 const LOOKAHEAD = 250;
 
-/** @internal Yields the entries for a call of `scan` or `range`. */
+/** @internal Yields the entries for a call of `scan` or `range`. Unless `isRaw`, it omits keyval's own records. */
 export async function* listEntries<V>(
   method: 'scan' | 'range',
   requester: Requester<V>,
   options: RangeOptions,
+  isRaw: boolean = requester.settings.codec.isRaw === true,
   readFlags: number = requester.readFlags(options),
-  includes?: (entry: ScannedEntry<V>) => Inclusion,
 ): AsyncGenerator<ScannedEntry<V>> {
   validateOptions(tables[method], options);
   const { prefix, from, to, reverse, values, pageSize, limit = Number.POSITIVE_INFINITY, ...read } = options;
   if (limit < 1 || !(Number.isInteger(limit) || limit === Number.POSITIVE_INFINITY))
     throw usage(`limit must be an integer of at least 1, got ${limit}; omit it for no limit`);
-  const reader = createReader(requester, options, readFlags);
   const span = spanOf({ prefix, from, to, reverse });
+  const prefixBytes = Buffer.byteLength(prefix ?? '');
+  const reader = createReader(requester, options, readFlags, isRaw ? null : prefixBytes);
   if (span === null) return;
   const largeRead: ReadOptions = isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read;
   let wanted = limit;
@@ -77,19 +72,18 @@ export async function* listEntries<V>(
   let omitted = 0;
   const { router } = requester.core.dispatcher;
   for await (const entries of pagesOf(router, reader, span, method === 'scan', () => wanted + omitted)) {
-    const readAhead = createReadAhead(entries, includes, (entry) => fetchValue(requester, entry, largeRead));
+    const isRecord = createReadAhead(entries, async (entry) => {
+      const value = await requester.getListedBytes(entry.keyBytes, largeRead);
+      return isOwnRecord(entry, value, prefixBytes) !== false; // The key may have been deleted since.
+    });
     for (const [index, listed] of entries.entries()) {
-      const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
-      if (entry === null) continue;
-      let inclusion = includes === undefined || includes(entry);
-      if (inclusion === null) {
-        const complete = await readAhead(entry, index);
-        inclusion = complete && (includes?.(complete) ?? null);
-      }
-      if (inclusion !== true && !(await inclusion)) {
+      if (listed.isHidden || (listed.isHidden === null && (await isRecord(listed, index)))) {
         omitted += 1;
         continue;
       }
+      if (listed.isHidden === null) delete listed.isHidden;
+      const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
+      if (entry === null) continue;
       yield entry;
       wanted -= 1;
       if (wanted === 0) return;
@@ -98,22 +92,21 @@ export async function* listEntries<V>(
 }
 
 /**
- * Returns a function that reads the value of the entry at `index`. It concurrently reads the next entries for which
- * `includes` also needs a value, so that a page does not take a round trip for each of them.
+ * Returns a function that calls `read` for the entry at `index`, and concurrently for the next entries whose values
+ * also decide whether they are hidden, so that a page does not take a round trip for each of them.
  */
 function createReadAhead<V>(
-  entries: readonly ScannedEntry<V>[],
-  includes: ((entry: ScannedEntry<V>) => Inclusion) | undefined,
-  read: (entry: ScannedEntry<V>) => Promise<ScannedEntry<V> | null>,
-): (entry: ScannedEntry<V>, index: number) => Promise<ScannedEntry<V> | null> {
-  let reads = new Map<ScannedEntry<V>, Promise<ScannedEntry<V> | null>>();
+  entries: readonly PageEntry<V>[],
+  read: (entry: PageEntry<V>) => Promise<boolean>,
+): (entry: PageEntry<V>, index: number) => Promise<boolean> {
+  let reads = new Map<PageEntry<V>, Promise<boolean>>();
   return (entry, index) => {
     if (!reads.has(entry)) {
-      const next = entries.slice(index + 1, index + LOOKAHEAD).filter((one) => includes?.(one) === null);
-      reads = new Map([entry, ...next].map((one) => [one, read(one)]));
+      const next = entries.slice(index, index + LOOKAHEAD).filter(({ isHidden }) => isHidden === null);
+      reads = new Map(next.map((one) => [one, read(one)]));
       for (const reading of reads.values()) reading.catch(() => undefined); // The caller may stop before an entry.
     }
-    return reads.get(entry) as Promise<ScannedEntry<V> | null>;
+    return reads.get(entry) as Promise<boolean>;
   };
 }
 
@@ -138,7 +131,12 @@ async function* pagesOf<V>(
   for (; entries.length > 0; entries = await pages.next(wanted())) yield entries;
 }
 
-function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlags: number): PageReader<V> {
+function createReader<V>(
+  requester: Requester<V>,
+  options: ScanOptions,
+  readFlags: number,
+  prefixBytes: number | null,
+): PageReader<V> {
   const { values = true, pageSize = DEFAULT_PAGE_SIZE, signal } = options;
   const { dispatcher } = requester.core;
   const { codec } = requester.settings;
@@ -158,7 +156,7 @@ function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlag
         failsFast,
         deadlineMs: requester.deadline(options),
       }),
-    decode: (body, start, count) => readEntries(body, start, count, codec, values),
+    decode: (body, start, count) => readEntries(body, start, count, codec, values, prefixBytes),
   };
 }
 

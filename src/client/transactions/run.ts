@@ -5,7 +5,7 @@ import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, rejectWithCaller, usage } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { delay, nextDelayMs } from '../../waiting.ts';
-import { type Codec, decodeValue } from '../input/codecs.ts';
+import { type Codec, decodeStored } from '../input/codecs.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { PagedRead } from '../order/paged-read.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
@@ -69,7 +69,7 @@ export async function runAtomic<V>(
     if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
     // A key that several gets name is read once, but returned each time.
     parts.onRead?.(gets.reduce((bytes, key) => bytes + attempt.entryOf(key).size, 0));
-    const values = gets.map((key) => decodeValue(parts.codec, attempt.valueOf(key), keyBytesOf({ key })));
+    const values = gets.map((key) => decodeStored(parts.codec, attempt.valueOf(key), keyBytesOf({ key })));
     if (gets.length > 0 && accept !== undefined)
       await accept(
         values,

@@ -2,7 +2,7 @@
 import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { ATOMIC_LIMITS, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { bufferCodec, type Codec, decodeValue } from '../input/codecs.ts';
+import { bufferCodec, type Codec, decodeStored } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { Read, Reader } from '../input/read-types.ts';
@@ -229,7 +229,7 @@ export class Transaction<V = string, Input = V> {
 
   #decode(fullKeys: readonly Key[], values: (Uint8Array | null)[]): Promise<(V | null)[]> | (V | null)[] {
     if (this.#scope !== null) return this.#scope.decodeAll(fullKeys, values);
-    return values.map((bytes, index) => decodeValue(this.#codec, bytes, fullKeys[index] as Key) as V | null);
+    return values.map((bytes, index) => decodeStored(this.#codec, bytes, fullKeys[index] as Key) as V | null);
   }
 
   /**

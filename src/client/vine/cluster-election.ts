@@ -12,7 +12,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
 import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
-import { hasTrait, KeyvalError, usage } from '../../errors.ts';
+import { hasTrait, type KeyvalError, usage } from '../../errors.ts';
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import { canonicalChoice } from '../../gossip/vine/values.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
@@ -279,20 +279,15 @@ function withVote(box: BallotBox, name: string, value: string): BallotBox | null
  * @throws KeyvalError KV_USAGE if the value is not a valid election state.
  */
 function parseBox(key: string, text: string): BallotBox {
-  let cause: unknown;
   try {
     const box = JSON.parse(text) as BallotBox;
     const isWellFormed = box.choices.every(({ value, voters }) => typeof value === 'string' && Array.isArray(voters));
     const hasWinner = box.state !== 'decided' || box.choices.length === 1;
     if (isWellFormed && hasWinner && STATES.includes(box.state) && box.round >= 1) return box;
-  } catch (error) {
-    cause = error;
+  } catch {
+    // A SyntaxError quotes the value, so it must not become the cause.
   }
-  throw new KeyvalError(
-    'KV_USAGE',
-    `the key '${key}' does not contain a valid election; delete the key or use a different topic`,
-    { cause },
-  );
+  throw usage(`the key '${key}' does not contain a valid election; delete the key or use a different topic`);
 }
 
 /**

@@ -19,6 +19,12 @@ const CAUSES: Readonly<Record<number, EventCause>> = {
 
 const text = new TextReader();
 
+/** Leaves the values in their reply, so that a watch decodes only those that it delivers. */
+export const undecoded: Codec<Uint8Array> = {
+  encode: (bytes) => bytes,
+  decode: (bytes, start, end) => bytes.subarray(start, end),
+};
+
 /**
  * Appends the events of the batch at `body[start]` to `events`, and returns the end of the batch. `codec` is null if
  * the poll requested no values.
@@ -54,18 +60,18 @@ export function readBatch<V>(
 
 /** Sets the event's value to the one in `bytes[start, end)`, or to a getter that throws if it cannot be decoded. */
 export function withDecoded<V>(
-  event: WatchEvent<V>,
+  event: WatchEvent<unknown>,
   codec: Codec<V>,
   bytes: Uint8Array,
   start: number,
   end: number,
 ): WatchEvent<V> {
   try {
-    (event as { value: V | null }).value = codec.decode(bytes, start, end);
-    return event;
+    (event as { value: unknown }).value = codec.decode(bytes, start, end);
   } catch (error) {
-    return withoutValue(event, withKeyInMessage(decodeError(error), event.keyBytes));
+    withoutValue(event, withKeyInMessage(decodeError(error), event.keyBytes));
   }
+  return event as WatchEvent<V>;
 }
 
 /**

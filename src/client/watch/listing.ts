@@ -5,7 +5,6 @@ import { GOT_EPOCH, GOT_VALUE, GotFlag, LISTING_FLAG, OmitFlag } from '../../pro
 import { GETK, RNGE } from '../../protocol/opcode.ts';
 import { RangeFlag } from '../../protocol/range-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
-import type { Codec } from '../input/codecs.ts';
 import { keyText } from '../input/key-buffer.ts';
 import { listen } from '../requests/aborts.ts';
 import { requestBody } from '../requests/body-request.ts';
@@ -13,20 +12,17 @@ import { type KeySpan, spanAfter, spanOf } from '../requests/key-span.ts';
 import { Operation } from '../requests/operation.ts';
 import { RangePages } from '../requests/range-pages.ts';
 import { type PageEntry, type PageReader, readEntries } from '../requests/scan-entries.ts';
-import { withDecoded } from './events.ts';
+import { undecoded } from './events.ts';
 import type { PollerParts } from './poller.ts';
 import type { WatchEvent } from './updates.ts';
 
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
-/** Values are decoded only once their key is known to belong to the listing. */
-const undecoded: Codec<Uint8Array> = {
-  encode: (bytes) => bytes,
-  decode: (bytes, start, end) => bytes.subarray(start, end),
-};
 
-export class Listing<V> {
+type Event = WatchEvent<Uint8Array>;
+
+export class Listing {
   isDone = false;
-  readonly #parts: PollerParts<V>;
+  readonly #parts: PollerParts<Uint8Array>;
   readonly #timeoutMs: number;
   readonly #pageSize: number;
   readonly #signal: AbortSignal;
@@ -36,7 +32,7 @@ export class Listing<V> {
   #surplus: PageEntry<Uint8Array>[] = [];
 
   /** `timeoutMs` and `signal` apply to each request. */
-  constructor(parts: PollerParts<V>, timeoutMs: number, pageSize: number, signal: AbortSignal) {
+  constructor(parts: PollerParts<Uint8Array>, timeoutMs: number, pageSize: number, signal: AbortSignal) {
     this.#signal = signal;
     this.#pageSize = pageSize;
     this.#parts = parts;
@@ -48,7 +44,7 @@ export class Listing<V> {
    * Returns an event for each key of the next page. After an error, the next call repeats that page.
    * @throws KeyvalError if a request fails.
    */
-  async next(): Promise<WatchEvent<V>[]> {
+  async next(): Promise<Event[]> {
     const { range, dispatcher } = this.#parts;
     if (!range.isPrefix) {
       const event = await this.#get(range.bytes);
@@ -60,7 +56,7 @@ export class Listing<V> {
     this.#pages = null;
     if (!isContinued) this.#surplus = await pages.next(this.#pageSize);
     const entries = this.#surplus.splice(0, this.#pageSize);
-    const events: WatchEvent<V>[] = [];
+    const events: Event[] = [];
     for (const entry of entries) {
       // A page does not tell the size of a large value.
       const event = entry.large
@@ -75,7 +71,7 @@ export class Listing<V> {
   }
 
   /** Omits the keys of `events` from the entries that were received ahead, whose values may be older than the events. */
-  supersede(events: readonly WatchEvent<V>[]): void {
+  supersede(events: readonly Event[]): void {
     if (this.#pages === null || this.isDone) return;
     const keys = new Set(events.map(({ keyBytes }) => keyText(keyBytes)));
     const isOutdated = ({ keyBytes }: PageEntry<Uint8Array>): boolean => keys.has(keyText(keyBytes));
@@ -99,7 +95,7 @@ export class Listing<V> {
   }
 
   /** Reads one key without fetching a large value. Returns null if the key does not exist. */
-  async #get(keyBytes: Uint8Array): Promise<WatchEvent<V> | null> {
+  async #get(keyBytes: Uint8Array): Promise<Event | null> {
     const { dispatcher, codec, readFlags } = this.#parts;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const operation = new Operation(GETK, keyBytes, null, this.#deadlineMs, resolve, reject);
@@ -115,13 +111,11 @@ export class Listing<V> {
   }
 
   #eventOf(
-    { key, keyBytes, revision }: Pick<WatchEvent<V>, 'key' | 'keyBytes' | 'revision'>,
+    { key, keyBytes, revision }: Pick<Event, 'key' | 'keyBytes' | 'revision'>,
     bytes: Uint8Array | null,
     length: number | undefined,
-  ): WatchEvent<V> {
-    const { codec } = this.#parts;
-    const size = codec === null ? null : (length ?? null);
-    const event: WatchEvent<V> = { type: 'put', key, keyBytes, value: null, size, revision, cause: 'list' };
-    return codec === null || bytes === null ? event : withDecoded(event, codec, bytes, 0, bytes.length);
+  ): Event {
+    const size = this.#parts.codec === null ? null : (length ?? null);
+    return { type: 'put', key, keyBytes, value: size === null ? null : bytes, size, revision, cause: 'list' };
   }
 }

@@ -4,7 +4,6 @@ import { isUtf8 } from 'node:buffer';
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
-import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -335,11 +334,10 @@ class MirrorContents<V> {
         rejected.push(event);
         continue;
       }
-      // The watch of a namespace can omit a recipe's value and still deliver its deletion.
-      const wasOmitted = (this.rejected.delete(key) || key.endsWith(KEEP_SUFFIX)) && !this.entries.has(key);
+      this.rejected.delete(key);
       if (event.type === 'put') this.entries.set(key, event);
-      else this.entries.delete(key);
-      if (event.type === 'put' || !wasOmitted) applied.push(event);
+      // A watch can deliver the deletion of a key whose value was invalid, or was one of keyval's own records.
+      if (event.type === 'put' || this.entries.delete(key)) applied.push(event);
     }
     return { applied, rejected };
   }

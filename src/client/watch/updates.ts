@@ -56,12 +56,15 @@ export interface WatchEvent<V> {
   /** The exact bytes of the key. Use them if keys may not be valid UTF-8. */
   readonly keyBytes: Uint8Array;
   /**
-   * The new value. It is null for a delete, with `values: false`, and for a value above 64 KiB, which you can read with
-   * `get`. The events of a mirror include such values.
+   * The new value. It is null for a delete and with `values: false`.
    * @throws KeyvalError `error` on access, if that is set. The watch itself continues.
    */
   readonly value: V | null;
-  /** Set if the codec or schema rejects the value. Check it before you read `value`, to skip such an event. */
+  /**
+   * Set if the event lacks its value, so check it before you read `value`. The code is KV_USAGE if the codec or schema
+   * rejects the value. It is KV_TOO_LARGE for a value above 64 KiB, which you can read with `get`. The events of a
+   * mirror include such values.
+   */
   readonly error?: KeyvalError;
   /** The size of the new value in bytes. It is null for a delete and with `values: false`. */
   readonly size: number | null;

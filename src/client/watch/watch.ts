@@ -3,21 +3,23 @@
  * than that. Between the pages, it delivers the changes from those revisions (C14). A new watch starts in the same way.
  */
 import { bytes, describeValue, flag, OptionTable } from '../../base/option-table.ts';
-import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { GETK } from '../../protocol/opcode.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
-import { bufferCodec, type Codec } from '../input/codecs.ts';
+import { type Codec, rawBytesCodec } from '../input/codecs.ts';
 import { emptyKeyError, type Key, keyText } from '../input/key-buffer.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
+import { isMarker, PLACEHOLDER } from '../namespaces/cached-markers.ts';
+import { isOwnRecord, mayBeOwnRecord } from '../recipes/names.ts';
 import { listen } from '../requests/aborts.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { Operation } from '../requests/operation.ts';
-import type { Inclusion } from '../requests/scan-entries.ts';
+import { withoutValue } from '../requests/scan-entries.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
-import { withDecoded } from './events.ts';
+import { undecoded, withDecoded } from './events.ts';
 import { cursorKind, FeedStream, STALE_MS, type StreamParts, startKinds } from './feed-stream.ts';
 import { Listing } from './listing.ts';
 import { type Interruption, type Poller, UNAVAILABLE } from './poller.ts';
@@ -56,6 +58,8 @@ const STILL_LISTING = new KeyvalError(
 
 /** The current entry of a key that had a large value, or null if it has been deleted. */
 type Download = Entry<Uint8Array> | null;
+/** An event whose value has not been decoded. */
+type StoredEvent = WatchEvent<Uint8Array>;
 type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefined>;
 
 /**
@@ -69,18 +73,20 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
  * }
  * ```
  */
-export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
-  /**
-   * @internal Selects the events to deliver among those whose keys end with `KEEP_SUFFIX`. Set it before the first
-   * read.
-   */
-  includes: ((event: WatchEvent<unknown>) => Inclusion) | null = null;
+export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
+  /** @internal See `Codec.isRaw`. Change it only before the first read. */
+  isRaw: boolean;
+  readonly #codec: Codec<V>;
+  /** The keys that look like keyval's own records, but were delivered because of their values. */
+  readonly #lookalikes: Set<string> = new Set();
+  /** True if the reader may have keys from an earlier watch, whose lookalikes this one does not know. */
+  #isResumed: boolean;
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
   /** Makes the reads of a listing or a download fail when the watch ends. */
   readonly #aborter: AbortController = new AbortController();
-  #listing: Listing<V> | null = null;
+  #listing: Listing | null = null;
   #largeValues: LargeValues<V> | null = null;
   /** The error of the last page, or null if it succeeded. */
   #pageError: KeyvalError | null = null;
@@ -98,7 +104,10 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     validateOptions(table, options);
     const range = rangeOf(options);
     const { after = null, values = true, timeoutMs = parts.timeoutMs } = options;
-    super({ ...parts, range, codec: values ? parts.codec : null }, options);
+    super({ ...parts, range, codec: values ? undecoded : null }, options);
+    this.#codec = parts.codec as Codec<V>;
+    this.isRaw = this.#codec.isRaw === true;
+    this.#isResumed = after !== null;
     this.#requestTimeoutMs = Math.min(timeoutMs, parts.timeoutMs);
     this.#warn = parts.warn;
     this.#after = after === null ? null : Cursor.parse(after, range);
@@ -133,38 +142,12 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   get #cursor(): string {
-    return this.#resetCursor ?? (this.poller as Poller<V>).cursor.toString();
+    return this.#resetCursor ?? (this.poller as Poller<Uint8Array>).cursor.toString();
   }
 
   /** @internal */
   protected override produce(): Updates<V, never> {
-    const updates = this.#largeValues === null ? this.#updates() : this.#completeUpdates(this.#largeValues);
-    return this.includes === null ? updates : this.#selectEvents(updates, this.includes);
-  }
-
-  /** Omits the events that `includes` rejects. */
-  async *#selectEvents(updates: Updates<V, never>, includes: (event: WatchEvent<V>) => Inclusion): Updates<V, never> {
-    /** The keys that were delivered only because of their values. Their deletions must be delivered too. */
-    const lookalikes = new Set<string>();
-    const selects = async (event: WatchEvent<V>): Promise<boolean> => {
-      if (event.type === 'delete') return includes(event) ?? lookalikes.delete(event.key);
-      const isIncluded = (await includes(event)) ?? hasLargeValue(event);
-      if (isIncluded && includes({ ...event, value: null }) === null) lookalikes.add(event.key);
-      return isIncluded;
-    };
-    for (;;) {
-      const { value: update } = await updates.next();
-      if (update.type === 'reset') lookalikes.clear();
-      if (update.type !== 'changes') {
-        yield update;
-        continue;
-      }
-      const events: WatchEvent<V>[] = [];
-      for (const event of update.events)
-        if (!event.key.endsWith(KEEP_SUFFIX) || (await selects(event))) events.push(event);
-      // Even an empty update can end a mirror's torn state.
-      if (events.length > 0 || this.#largeValues !== null) yield { ...update, events };
-    }
+    return this.#largeValues === null ? this.#updates() : this.#completeUpdates(this.#largeValues);
   }
 
   /**
@@ -218,7 +201,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     for (const sinceMs = this.nowMs; ;) {
       this.throwIfFailed();
       try {
-        return largeValues.complete(event, await this.#readLargeValue(event), this.parts.codec as Codec<V>);
+        return largeValues.complete(event, await this.#readLargeValue(event), this.#codec);
       } catch (error) {
         yield* this.#onReadFailed(error as KeyvalError, sinceMs);
       }
@@ -234,7 +217,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const read = new Operation(GETK, keyBytes, null, deadlineMs, resolve, reject);
     read.shape = Shape.entry;
-    read.codec = bufferCodec;
+    read.codec = rawBytesCodec;
     read.flags = readFlags | LISTING_FLAG;
     read.isUnordered = true;
     if (listen(dispatcher, read, this.#aborter.signal)) dispatcher.submit(read);
@@ -277,13 +260,15 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   /** Yields the reset and the existing keys. Returns the reason if the watch must reset again before that is done. */
-  async *#start(poller: Poller<V>, reason: ResetReason): Updates<V, ResetReason | null> {
+  async *#start(poller: Poller<Uint8Array>, reason: ResetReason): Updates<V, ResetReason | null> {
     const reset: WatchUpdate<V> = {
       type: 'reset',
       reason,
       ...(this.#isLagging && { isLagging: true }),
       cursor: this.#cursor,
     };
+    this.#lookalikes.clear();
+    this.#isResumed = false;
     // The first reset waits for the feeds, so that a watch that is not permitted fails before it yields anything.
     if (reason !== 'start') yield reset;
     const again = yield* this.poll(poller);
@@ -299,7 +284,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   /** Yields the pages, and after each one the changes up to that time. Returns the reason if the watch must reset. */
-  async *#list(poller: Poller<V>, listing: Listing<V>): Updates<V, Interruption | null> {
+  async *#list(poller: Poller<Uint8Array>, listing: Listing): Updates<V, Interruption | null> {
     const heads = poller.cursor.clone();
     let polledAtMs = this.nowMs;
     for (let failingSinceMs = this.nowMs; ;) {
@@ -338,19 +323,55 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   /** Yields the changes until the watch must reset, and returns the reason. */
-  async *#follow(poller: Poller<V>): Updates<V, ResetReason> {
+  async *#follow(poller: Poller<Uint8Array>): Updates<V, ResetReason> {
     return (yield* this.poll(poller)) as ResetReason;
   }
 
   /** @internal */
-  protected override updatesFor(events: WatchEvent<V>[]): Iterable<WatchUpdate<V>> {
+  protected override updatesFor(events: StoredEvent[]): Iterable<WatchUpdate<V>> {
     this.#listing?.supersede(events);
     return this.#changesOf(events);
   }
 
-  #changesOf(events: WatchEvent<V>[]): WatchUpdate<V>[] {
-    this.parts.dispatcher.cache?.lastValues?.onEvents(events);
+  #changesOf(stored: StoredEvent[]): WatchUpdate<V>[] {
+    this.parts.dispatcher.cache?.lastValues?.onEvents(stored);
+    const events: WatchEvent<V>[] = [];
+    for (const event of stored) {
+      const visible = this.isRaw ? event : this.#hideRecord(event);
+      if (visible !== null) events.push(this.#decode(visible));
+    }
     return events.length === 0 ? [] : [{ type: 'changes', events, cursor: this.#cursor }];
+  }
+
+  /**
+   * Returns null for an event of one of keyval's own records, and any other event unchanged. If a record may have
+   * replaced a value that the reader has, it returns a deletion.
+   */
+  #hideRecord(event: StoredEvent): StoredEvent | null {
+    const { key, value } = event;
+    // The placeholder only occupies a missing key, but a null result can replace a stale value.
+    if (value !== null && isMarker(value))
+      return event.cause === 'list' || PLACEHOLDER.equals(value) ? null : deletionOf(event);
+    if (!mayBeOwnRecord(key)) return event;
+    const { range, codec } = this.parts;
+    const prefixBytes = range.isPrefix ? range.bytes.length : Number.POSITIVE_INFINITY;
+    const isRecordByKey = isOwnRecord(event, null, prefixBytes);
+    if (isRecordByKey === false) return event;
+    if (isRecordByKey || codec === null) return null;
+    if (hasLargeValue(event) || isOwnRecord(event, value, prefixBytes) === false) {
+      this.#lookalikes.add(key);
+      return event;
+    }
+    if (event.type === 'put') return this.#lookalikes.delete(key) ? deletionOf(event) : null;
+    return this.#lookalikes.delete(key) || this.#isResumed ? event : null;
+  }
+
+  #decode(event: StoredEvent): WatchEvent<V> {
+    const { value, size, keyBytes } = event;
+    if (value !== null) return withDecoded(event, this.#codec, value, 0, value.length);
+    if (this.isRaw || this.#largeValues !== null || !hasLargeValue(event)) return event as WatchEvent<V>;
+    const text = `the value has ${size} bytes, but a watch event holds at most ${INLINE_VALUE_BYTES_MAX}; read it with get, or use a mirror`;
+    return withoutValue(event as WatchEvent<V>, withKeyInMessage(new KeyvalError('KV_TOO_LARGE', text), keyBytes));
   }
 
   /** @internal */
@@ -380,6 +401,10 @@ function rangeOf({ key, prefix }: WatchOptions): WatchRange {
     throw usage("watch requires exactly one of key and prefix, as in watch({ prefix: 'cfg/' })");
   if (key?.length === 0) throw emptyKeyError();
   return { isPrefix: key === undefined, bytes: bytesOfPrefix(given) };
+}
+
+function deletionOf(event: StoredEvent): StoredEvent {
+  return { ...event, type: 'delete', value: null, size: null, cause: 'delete' };
 }
 
 function hasLargeValue({ size }: WatchEvent<unknown>): boolean {

@@ -37,7 +37,7 @@ export function keyOf(key: string): Key {
   return NOT_ASCII.test(key) ? bytesOf(key) : key;
 }
 
-export const codec: Codec<string> = { encode: bytesOf, decode: latin1Of };
+export const codec: Codec<string> = { encode: bytesOf, decode: latin1Of, isRaw: true };
 const keyBytes: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 const valueBytes: Buffer = Buffer.allocUnsafeSlow(INLINE_VALUE_BYTES_MAX);
 const toOk = (): Reply => OK;

@@ -30,7 +30,7 @@ export async function markTime(): Promise<string> {
 }
 
 export async function contentOf(kv: Client, prefix = 'config/'): Promise<Record<string, string | null>> {
-  return Object.fromEntries(await Array.fromAsync(kv.range({ prefix }), ({ key, value }) => [key, value]));
+  return Object.fromEntries(await Array.fromAsync(kv.text.range({ prefix }), ({ key, value }) => [key, value]));
 }
 
 export async function versionsOf(kv: Client, key: string): Promise<(string | null)[]> {

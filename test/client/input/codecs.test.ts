@@ -1,10 +1,10 @@
+import { isUtf8 } from 'node:buffer';
+import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { headerOf } from '../../../src/base/packed.ts';
-import { bufferCodec, type Codec, JsonCodec, stringCodec, TextReader } from '../../../src/client/input/codecs.ts';
+import { bufferCodec, type Codec, jsonCodec, stringCodec, TextReader } from '../../../src/client/input/codecs.ts';
 import fc from '../../helpers/fast-check.ts';
 import { refusal } from '../../helpers/refusal.ts';
-
-const jsonCodec = new JsonCodec();
 
 /** Encodes the value, embeds the bytes in a larger buffer, and decodes them. */
 function through<V>(codec: Codec<V>, value: V): V {
@@ -82,7 +82,7 @@ test('the string codec rejects a lone surrogate, and the json codec round-trips 
   }
 });
 
-test('the json codec reports encoding and decoding failures as KV_USAGE with a cause', (t) => {
+test('the json codec reports encoding and decoding failures as KV_USAGE', (t) => {
   const circle: unknown[] = [];
   circle.push(circle);
   t.is(
@@ -100,7 +100,7 @@ test('the json codec reports encoding and decoding failures as KV_USAGE with a c
   t.true(t.throws(() => jsonCodec.encode(5n)).cause instanceof TypeError);
 });
 
-test('the JSON codec reports a syntax error for a value that only resembles a Redis collection', (t) => {
+test('the JSON codec names no Redis type for a value that only resembles a collection', (t) => {
   const hash = headerOf('hash');
   for (const [value, end] of [
     [`${headerOf('string')}text`, 18],
@@ -108,8 +108,71 @@ test('the JSON codec reports a syntax error for a value that only resembles a Re
     [hash, hash.length - 1],
   ] as const) {
     const error = t.throws(() => jsonCodec.decode(Buffer.from(value, 'latin1'), 0, end), { code: 'KV_USAGE' });
-    t.is(error.message, `the codec cannot decode the stored value: ${(error.cause as SyntaxError).message}`);
+    t.is(error.message, "the codec cannot decode the stored value: it is not UTF-8; read it with codec 'buffer'");
   }
+});
+
+test('the string codec returns text that encodes to the same bytes, and rejects all other bytes', async (t) => {
+  const chunks = fc.oneof(
+    fc.uint8Array({ maxLength: 3 }),
+    fc.constantFrom('\ufffd', '\ufeff', 'é', '😀').map((text) => Buffer.from(text)),
+  );
+  await fc.assert(
+    fc.property(fc.array(chunks, { maxLength: 4 }), (parts) => {
+      const bytes = Buffer.concat(parts);
+      const decode = (): string =>
+        stringCodec.decode(Buffer.concat([Buffer.of(255), bytes, Buffer.of(255)]), 1, bytes.length + 1);
+      if (isUtf8(bytes)) t.deepEqual(Buffer.from(stringCodec.encode(decode())), bytes);
+      else t.throws(decode, { code: 'KV_USAGE', message: /not UTF-8; read it with codec 'buffer'$/ });
+    }),
+  );
+});
+
+test('the json codec rejects invalid UTF-8 inside a string', (t) => {
+  t.throws(() => jsonCodec.decode(Buffer.of(34, 255, 34), 0, 3), { code: 'KV_USAGE', message: /not UTF-8/ });
+});
+
+test('the json codec rejects a Map, a Set, an Error or a number that is not finite, and names its path', async (t) => {
+  const faults = fc.constantFrom<[string, unknown]>(
+    ['the Map', new Map()],
+    ['the Map', Object.assign(new (class extends Map<number, number> {})([[1, 2]]), { limit: 5 })],
+    ['the Map', runInNewContext('new Map([[1, 2]])')],
+    ['the Set', new Set([1])],
+    ['the Set', { toJSON: () => new Set([1]) }],
+    ['the Error', Object.assign(new Error('lost'), { code: 'E' })],
+    ['the Error', runInNewContext('new TypeError()')],
+    ['the Error', new DOMException('lost')],
+    ['NaN', Number.NaN],
+    ['Infinity', Number.POSITIVE_INFINITY],
+    ['-Infinity', Number.NEGATIVE_INFINITY],
+  );
+  const layers = fc.array(fc.tuple(fc.boolean(), fc.jsonValue({ maxDepth: 2 })), { maxLength: 5 });
+  await fc.assert(
+    fc.property(faults, layers, ([what, fault], steps) => {
+      const value = steps.reduceRight(
+        (inner, [isArray, other]) => (isArray ? [other, inner] : { other, inner }),
+        fault,
+      );
+      const path = steps.map(([isArray]) => (isArray ? '[1]' : '.inner')).join('');
+      t.is(
+        refusal(() => jsonCodec.encode(value)).split(';')[0],
+        `KV_USAGE: JSON cannot represent ${what} at value${path}`,
+      );
+    }),
+  );
+});
+
+test('the json codec treats dates, toJSON, undefined and inherited properties as JSON does', (t) => {
+  const value = {
+    dates: [new Date(0), new Date(Number.NaN)],
+    absent: undefined,
+    holes: [undefined, () => 1],
+    bytes: Buffer.of(1),
+    map: Object.assign(new Map([[1, 2]]), { toJSON: (name: string) => (name === 'map' ? [1, 2] : Number.NaN) }),
+    heir: Object.create({ inherited: new Set() }),
+    bare: Object.create(null),
+  };
+  t.deepEqual(through(jsonCodec, value), JSON.parse(JSON.stringify(value)));
 });
 
 test('TextReader, which decodes strings from a byte buffer, never returns outdated text after the buffer is replaced or modified', (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { bufferCodec, JsonCodec, stringCodec } from '../../../src/client/input/codecs.ts';
+import { bufferCodec, jsonCodec, stringCodec } from '../../../src/client/input/codecs.ts';
 import { type ConnectOptions, clientSettings } from '../../../src/client/input/options.ts';
 import { refusal } from '../../helpers/refusal.ts';
 
@@ -73,7 +73,7 @@ test('explicit connect options override the defaults', (t) => {
   t.is(settings({ hangBudgetMs: Number.POSITIVE_INFINITY }).hangBudgetMs, Number.POSITIVE_INFINITY);
   t.deepEqual(settings({ secret: Uint8Array.of(0, 1) }).secret, Uint8Array.of(0, 1));
   t.is(settings({ codec: 'buffer' }).codec as unknown, bufferCodec);
-  t.true(settings({ codec: 'json' }).codec instanceof JsonCodec);
+  t.is(settings({ codec: 'json' }).codec, jsonCodec as never);
   t.is(settings({ codec: 'string' }).codec, stringCodec);
   t.deepEqual(
     (['strict', 'lease', 'stale'] as const).map((reads) => settings({ reads }).readFlags),

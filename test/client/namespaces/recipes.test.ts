@@ -174,8 +174,8 @@ for (const prefix of ['{shop}/', 'shop/', ''])
       shop.distribute('b', [1], { signal: stop.signal }, () => undefined),
     ]);
     await c.sleep(2000);
-    for (const key of keys) await shop.put(key, 1);
-    t.is((await keysOf(c.client.scan())).length, keys.length + 5);
+    for (const key of keys) await shop.put(key, 1.5);
+    t.is((await keysOf(c.client.text.scan())).length, keys.length + 5);
     for (const values of [true, false]) t.deepEqual((await keysOf(shop.scan({ values }))).sort(), keys);
     t.deepEqual(await keysOf(shop.range({ limit: 2 })), keys.slice(0, 2));
     await using mirror = await shop.mirror();
@@ -190,7 +190,7 @@ for (const prefix of ['{shop}/', 'shop/', ''])
   });
 
 for (const prefix of ['{shop}/', 'shop/'])
-  scenario(`'${prefix}' omits the state of a recipe only if it cannot decode it`, SETUP, async (t, c) => {
+  scenario(`'${prefix}' omits the state of every recipe, with any codec or schema`, SETUP, async (t, c) => {
     const schema = z.unknown().refine(async (value) => typeof value === 'object');
     const text = c.client.namespace(prefix);
     const json = c.client.namespace(prefix, { codec: 'json' });
@@ -210,16 +210,18 @@ for (const prefix of ['{shop}/', 'shop/'])
       const limiter = c.client.rateLimiter(prefix.slice(0, -1), { algorithm, limit: 7, windowMs: 3_600_000 });
       await limiter.consume('');
       await limiter.block('bob', 60_000);
+      await limiter.reserve('eve', { cost: 2 });
+      await limiter.settle((await limiter.reserve('eve')).receipt as string, 20);
     }
     await typed.put('z', {});
-    const stored = (await valuesOf(c.client.range())) as string[];
-    t.deepEqual(await valuesOf(text.range()), stored);
-    t.deepEqual(await valuesOf(json.range()), [...stored.filter((one) => /^\d+$/.test(one)).map(Number), {}]);
-    t.is((await valuesOf(json.scan({ values: false }))).length, stored.length);
+    t.true((await valuesOf(c.client.text.range())).length > 12);
+    for (const kv of [c.client, text]) t.deepEqual(await valuesOf(kv.range({ limit: 1 })), ['{}']);
+    t.deepEqual(await valuesOf(json.range()), [{}]);
+    for (const kv of [c.client, json]) t.deepEqual(await valuesOf(kv.scan({ values: false })), [null]);
     t.deepEqual([await valuesOf(typed.scan()), await valuesOf(typed.range({ limit: 1 }))], [[{}], [{}]]);
     await mirror.sync();
     await watch.close();
-    t.deepEqual([seen, (await watched).flat().filter(({ error }) => error)], [['z'], []]);
+    t.deepEqual([seen, (await watched).flat().map(({ key }) => key)], [['z'], ['z']]);
   });
 
 scenario("a namespace lists a key that has only the name or only the value of a recipe's state", {}, async (t, c) => {

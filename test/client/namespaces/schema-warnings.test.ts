@@ -1,15 +1,13 @@
 /** Tests the warnings about schemas that silently change data. */
 import test from 'ava';
 import { z } from 'zod';
-import { JsonCodec } from '../../../src/client/input/codecs.ts';
+import { jsonCodec } from '../../../src/client/input/codecs.ts';
 import { Scope } from '../../../src/client/namespaces/scope.ts';
-import type { Client } from '../../../src/index.ts';
 import { scenario } from '../../node/support/stored-cluster.ts';
 
 /** Reads each value through a new namespace of one client, and returns the warnings. */
 async function warningsOf(schema: z.ZodType, values: unknown[]): Promise<string> {
   const warnings: string[] = [];
-  const jsonCodec = new JsonCodec();
   const root = new Scope('', jsonCodec, null, ({ message }) => warnings.push(message));
   for (const value of values) await root.within('', { schema }).decode('k', jsonCodec.encode(value));
   await new Promise(setImmediate);
@@ -45,24 +43,4 @@ scenario('the client emits the warning when a transaction reads a field that its
   await c.client.put('user/1', '{"plan":"paid"}');
   await c.client.namespace('user/', { codec: 'json', schema: z.object({}) }).transaction((tx) => tx.get('1'));
   t.deepEqual(codes, ['KV_USAGE']);
-});
-
-scenario('each client warns once when its JSON codec empties a Map or a Set', {}, async (t, cluster) => {
-  const [map, set] = [new Map([[1, 2]]), new Set([1])];
-  const intact = [{}, '{}', new Map(), { size: 1 }, { set, toJSON: () => [...set] }];
-  const writes: [RegExp, (kv: Client<unknown>) => Promise<unknown>][] = [
-    [/the Map at '?value'? /, (kv) => kv.put('a', map)],
-    [/the Set at '?value.a.1.b/, (kv) => kv.namespace('n/', { codec: 'json' }).put('a', { a: [{}, { b: set }] })],
-    [/the Set at '?value.set/, (kv) => kv.transaction((tx) => tx.put('a', { toJSON: () => ({ set }) }))],
-  ];
-  for (const [expected, write] of writes) {
-    const kv: Client<unknown> = cluster.sim.addClient({ codec: 'json' as never }).client;
-    const warnings: string[] = [];
-    kv.on('warning', ({ message }) => warnings.push(message));
-    await kv.put('a', intact);
-    await write(kv);
-    for (const [, again] of writes) await again(kv);
-    t.is(warnings.length, 1);
-    t.regex(warnings.join(), expected);
-  }
 });

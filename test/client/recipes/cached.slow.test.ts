@@ -236,19 +236,23 @@ scenario('cached rounds durations, and infers the type in an untyped namespace',
   t.deepEqual(await space.get('k'), { x: 1 });
 });
 
-scenario('a namespace with a schema reads a pending or null result as null', SETUP, async (t, c) => {
-  const space = c.client.namespace('n/', { codec: 'json', schema: z.number() });
-  const read = async (): Promise<null> => {
-    await using mirror = await space.mirror();
-    const [entry] = await Array.fromAsync(space.scan());
-    t.deepEqual([await space.get('k'), entry?.value, mirror.get('k')], [null, null, null]);
-    return null;
-  };
-  await space.cached('k', HOUR, read);
-  await read();
-  await c.client.put('n/k', 'null');
-  await t.throwsAsync(space.get('k'), { message: /does not match the schema/ });
-});
+scenario(
+  'a namespace with a schema reads a pending or null result as null, and does not list it',
+  SETUP,
+  async (t, c) => {
+    const space = c.client.namespace('n/', { codec: 'json', schema: z.number() });
+    const read = async (): Promise<null> => {
+      await using mirror = await space.mirror();
+      const [entry] = await Array.fromAsync(space.scan());
+      t.deepEqual([await space.get('k'), entry?.value, mirror.get('k')], [null, undefined, undefined]);
+      return null;
+    };
+    await space.cached('k', HOUR, read);
+    await read();
+    await c.client.put('n/k', 'null');
+    await t.throwsAsync(space.get('k'), { message: /does not match the schema/ });
+  },
+);
 
 scenario('cached can be nested, and called under the lock of its key', SETUP, async (t, { client: kv }) => {
   kv.on('warning', () => undefined);

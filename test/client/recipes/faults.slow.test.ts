@@ -379,7 +379,7 @@ scenario(
       await c.sleep((await limiter.consume('a')).retryAfterMs * 1.25);
     }
     t.is(new Set(periods).size, 2);
-    for await (const { key, ttlMs } of client.scan()) t.not(ttlMs, null, key);
+    for await (const { key, ttlMs } of client.text.scan()) t.not(ttlMs, null, key);
     const partitionsOf = async (name: string): Promise<number> => {
       const located = await Promise.all([...'abcdefgh', '{x}'].map((id) => client.locate(counterKey(name, id))));
       return new Set(located.map(({ partition }) => partition)).size;

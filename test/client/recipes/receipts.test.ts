@@ -1,7 +1,7 @@
 /** C27: the form of a rate limiter's receipts, and the keys of its reservations. */
 import test from 'ava';
 import { hashSlot } from '../../../src/base/hash-slot.ts';
-import { bucketKey, counterKey, matchStateKey } from '../../../src/client/recipes/names.ts';
+import { bucketKey, counterKey, isOwnRecord } from '../../../src/client/recipes/names.ts';
 import { formatReceipt, parseReceipt, receiptKey, roundKey } from '../../../src/client/recipes/receipts.ts';
 import fc from '../../helpers/fast-check.ts';
 
@@ -17,7 +17,13 @@ test("the keys of a reservation are in the slot of the ID's key, and have the fo
   const property = fc.property(fc.constantFrom('api', 'é/{tag}/x'), ids, (name, id) => {
     const key = bucketKey(name, id);
     for (const other of [roundKey(key), receiptKey(key, NONCE)])
-      t.deepEqual([slotOf(other), matchStateKey(other)?.name], [slotOf(key), name]);
+      t.deepEqual(
+        [
+          slotOf(other),
+          isOwnRecord({ key: other, keyBytes: Buffer.from(other) }, Buffer.from('1 2 3'), Buffer.byteLength(name)),
+        ],
+        [slotOf(key), true],
+      );
     t.deepEqual(parseReceipt(`${name}/bucket/`, formatReceipt(key, NONCE)), { key, nonce: NONCE });
   });
   await fc.assert(property);

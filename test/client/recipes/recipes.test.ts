@@ -38,7 +38,7 @@ const ODD_IDS = [
 ];
 
 async function keysUnder(prefix: string): Promise<string[]> {
-  return (await Array.fromAsync(other.range({ prefix }))).map(({ key }) => key);
+  return (await Array.fromAsync(other.text.range({ prefix }))).map(({ key }) => key);
 }
 
 async function untilKeys(prefix: string, count: number): Promise<void> {

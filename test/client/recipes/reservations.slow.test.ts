@@ -89,7 +89,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     await reserve(limiter, 7);
     t.deepEqual(await limiter.settle(receipts[1], 0), { settled: true, remaining: 0 });
     await pass(c, 10_200);
-    const [left, ...others] = await Array.fromAsync(c.client.range());
+    const [left, ...others] = await Array.fromAsync(c.client.text.range());
     const { ttlMs } = (await c.client.getEntry(left?.key as string)) ?? {};
     t.deepEqual([others, Math.round((ttlMs ?? 0) / 1000)], [[], 3600]);
   });
@@ -177,7 +177,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     const shop = c.client.namespace('shop/', { codec: 'json' });
     const receipt = await reserve(limiterOf(shop), 4);
     const listed = await Array.fromAsync(shop.scan(), ({ value }) => value);
-    t.deepEqual(listed, algorithm === 'fixed-window' ? [4] : []);
+    t.deepEqual(listed, []);
     await t.throwsAsync(limiterOf(c.client).settle(receipt, 0), { code: 'KV_USAGE', message: /receipt must be/ });
     t.like(await limiterOf(shop).settle(receipt, 0), { remaining: 10 });
   });

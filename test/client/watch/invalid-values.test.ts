@@ -128,7 +128,7 @@ scenario(
     await kv.put('c/a', 'second');
     await mirror.sync();
     t.deepEqual([[...mirror], seen], [[['a', 'second']], ['invalid b', 'second']]);
-    t.regex(mirror.invalid.get('b')?.message ?? '', /too long/);
+    t.regex(mirror.invalid.get('b')?.message ?? '', /does not match the schema/);
   },
 );
 
@@ -150,6 +150,26 @@ scenario(
     t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', LARGE]], ['b']]);
   },
 );
+
+for (const prefix of ['', 'c/'])
+  scenario(`a watch of '${prefix}' reports a large value as KV_TOO_LARGE, and continues`, {}, async (t, { client }) => {
+    const kv = prefix === '' ? client : client.namespace(prefix);
+    await kv.put('listed', LARGE);
+    const seen: unknown[] = [];
+    for await (const update of kv.watch({ prefix: '' })) {
+      if (update.type === 'synced') for (const value of [LARGE, LARGE.slice(1)]) await kv.put('written', value);
+      for (const event of update.type === 'changes' ? update.events : []) {
+        seen.push([event.key, event.size, event.error?.code ?? event.value?.length]);
+        if (event.error) t.throws(() => event.value, { is: event.error, message: /read it with get/ });
+      }
+      if (seen.length === 3) break;
+    }
+    t.deepEqual(seen, [
+      ['listed', 65_537, 'KV_TOO_LARGE'],
+      ['written', 65_537, 'KV_TOO_LARGE'],
+      ['written', 65_536, 65_536],
+    ]);
+  });
 
 scenario('a message of the maximum size is delivered, but a larger one cannot be published', {}, async (t, cluster) => {
   const subscription = await jsonClient(cluster).kv.subscribe({ channel: 'news' });

@@ -85,7 +85,7 @@ test.serial('invalid options are rejected when the watch is created', (t) => {
 });
 
 test.serial(
-  'a watch event omits a value above 64 KiB, and throws for an undecodable value only when it is read',
+  'a watch event throws for a value above 64 KiB or an undecodable one, but only when the value is read',
   async (t) => {
     await using json = await connect((await file.node()).address, { codec: 'json' });
     const values = { large: `"${'x'.repeat(65_535)}"`, limit: `"${'x'.repeat(65_534)}"`, text: 'not JSON' };
@@ -95,7 +95,8 @@ test.serial(
     const listed = await reader.events(3);
     for (const [name, value] of Object.entries(values)) await kv.put(`{odd}/${name}`, value);
     for (const [large, limit, text] of [listed, await reader.events(3)]) {
-      t.like(large, { value: null, size: 65_537 });
+      t.is(large?.size, 65_537);
+      t.throws(() => large?.value, { code: 'KV_TOO_LARGE' });
       t.is((limit?.value as string | undefined)?.length, 65_534);
       t.throws(() => text?.value, { code: 'KV_USAGE', message: /\{odd\}\/text/ });
     }

@@ -186,7 +186,7 @@ export class StoredCluster {
   /** Returns all keys and values, as a client's scan finds them. */
   async content(): Promise<Record<string, unknown>> {
     const content: Record<string, unknown> = {};
-    for await (const { key, value } of this.client.scan()) content[key] = value;
+    for await (const { key, value } of this.client.text.scan()) content[key] = value;
     return content;
   }
 

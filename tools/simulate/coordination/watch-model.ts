@@ -46,8 +46,9 @@ export class Scope {
   shows(event: Event | undefined, value: Value | undefined): boolean {
     if (event === undefined || value === undefined) return event === value;
     const size = this.hasValues ? value.text.length : null;
-    const text = size === null || size > this.#valueBytesMax ? null : value.text;
-    return event.type === 'put' && event.revision === value.revision && event.size === size && event.value === text;
+    if (event.type !== 'put' || event.revision !== value.revision || event.size !== size) return false;
+    if (size !== null && size > this.#valueBytesMax) return event.error?.code === 'KV_TOO_LARGE';
+    return event.error === undefined && event.value === (size === null ? null : value.text);
   }
 
   /**
