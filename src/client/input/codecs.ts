@@ -180,7 +180,7 @@ interface Loss {
 }
 
 /**
- * Returns the first Map, Set, Error or number that is not finite in a value without cycles, or null if there is none.
+ * Returns the first part of a value without cycles that JSON would lose, such as a Map or NaN, or null if there is none.
  * `name` is the argument for its `toJSON`. This walk costs a fraction of a replacer for `JSON.stringify`.
  */
 function findLoss(given: unknown, name: string | number): Loss | null {
@@ -218,9 +218,13 @@ function mayBeLost(value: unknown): boolean {
 function lossOfInstance(value: object): Loss | null {
   if (value instanceof Error || Error.isError(value))
     return { what: 'the Error', fix: 'store the fields that you need, such as its message', path: '' };
-  if (!(Symbol.iterator in value)) return null;
+  const tag = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  if (tag === 'Object' || ArrayBuffer.isView(value) || types.isBoxedPrimitive(value)) return null;
   if (types.isMap(value)) return { what: 'the Map', fix: 'convert it with Object.fromEntries(map)', path: '' };
-  return types.isSet(value) ? { what: 'the Set', fix: 'convert it with [...set]', path: '' } : null;
+  if (types.isSet(value)) return { what: 'the Set', fix: 'convert it with [...set]', path: '' };
+  if (types.isPromise(value)) return { what: 'the Promise', fix: 'await it first', path: '' };
+  // Other built-in objects, such as a RegExp or Headers, also have contents that are not in their properties.
+  return Object.keys(value).length > 0 ? null : { what: `the ${tag}`, fix: 'convert it to plain data', path: '' };
 }
 
 function jsonOf(value: unknown): string | undefined {

@@ -132,7 +132,7 @@ test('the json codec rejects invalid UTF-8 inside a string', (t) => {
   t.throws(() => jsonCodec.decode(Buffer.of(34, 255, 34), 0, 3), { code: 'KV_USAGE', message: /not UTF-8/ });
 });
 
-test('the json codec rejects a Map, a Set, an Error or a number that is not finite, and names its path', async (t) => {
+test('the json codec rejects a value that JSON would lose, such as a Map or NaN, and names its path', async (t) => {
   const faults = fc.constantFrom<[string, unknown]>(
     ['the Map', new Map()],
     ['the Map', Object.assign(new (class extends Map<number, number> {})([[1, 2]]), { limit: 5 })],
@@ -142,6 +142,10 @@ test('the json codec rejects a Map, a Set, an Error or a number that is not fini
     ['the Error', Object.assign(new Error('lost'), { code: 'E' })],
     ['the Error', runInNewContext('new TypeError()')],
     ['the Error', new DOMException('lost')],
+    ['the Promise', Promise.resolve(1)],
+    ['the RegExp', /lost/],
+    ['the ArrayBuffer', new ArrayBuffer(1)],
+    ['the Headers', new Headers({ lost: 'yes' })],
     ['NaN', Number.NaN],
     ['Infinity', Number.POSITIVE_INFINITY],
     ['-Infinity', Number.NEGATIVE_INFINITY],
