@@ -18,7 +18,7 @@ import type { Dispatcher } from './requests/dispatcher.ts';
 import { Operation } from './requests/operation.ts';
 
 /** The interval at which a drain looks for an outage and checks what it waits for. */
-export const CHECK_MS = 100;
+const CHECK_MS = 100;
 const STORE_PROBE_MS = 5 * CHECK_MS;
 /**
  * The maximum number of rounds of requests that a drain waits for. A call may need several requests in a row, but a

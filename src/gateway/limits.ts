@@ -1,7 +1,7 @@
 /** Calls the client's rate limiter for HTTP and Redis clients, with the permissions that a Node.js client needs (C27). */
 import { isUtf8 } from 'node:buffer';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { escapeId, stateKey, statePrefix } from '../client/recipes/names.ts';
+import { escapeId, stateKey, statePrefix } from '../client/input/recipe-names.ts';
 import type { RateLimiterOptions, RateLimitResult } from '../client/recipes/rate-limiter.ts';
 import { parseReceipt, roundKey } from '../client/recipes/receipts.ts';
 import { KeyvalError, usage } from '../errors.ts';

@@ -2,7 +2,7 @@
 
 import * as v from 'valibot';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { DURATION_MS_MAX } from '../client/recipes/names.ts';
+import { DURATION_MS_MAX } from '../client/input/recipe-names.ts';
 import type { RateLimiterOptions } from '../client/recipes/rate-limiter.ts';
 import type { RateLimitJson } from '../documents/limit-json.ts';
 import { count, positiveCount, text } from '../documents/schema.ts';

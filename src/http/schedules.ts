@@ -13,7 +13,7 @@ import {
 import type { Entry } from '../client/connection/reply-decoders.ts';
 import type { Key } from '../client/input/key-buffer.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { nameProblem } from '../client/recipes/names.ts';
+import { nameProblem } from '../client/input/recipe-names.ts';
 import { scheduleKeys } from '../client/recipes/schedule-state.ts';
 import type { ScheduleJson } from '../documents/schedule-json.ts';
 import { count, flag, text } from '../documents/schema.ts';

@@ -2,7 +2,7 @@
 import { tracingChannel } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
-import { counterKey } from '../../src/client/recipes/names.ts';
+import { counterKey } from '../../src/client/input/recipe-names.ts';
 import { formatReceipt } from '../../src/client/recipes/receipts.ts';
 import type { Client, Namespace, RequestOptions } from '../../src/client.ts';
 import { connect } from '../helpers/connect.ts';

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { bucketKey } from '../../src/client/recipes/names.ts';
+import { bucketKey } from '../../src/client/input/recipe-names.ts';
 import type { Client } from '../../src/index.ts';
 import {
   BUCKET,

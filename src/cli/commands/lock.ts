@@ -5,9 +5,9 @@
 
 import { basename } from 'node:path';
 import { MODE_NAMES } from '../../client/input/lock-options.ts';
+import { DURATION_MS_MAX, requireName } from '../../client/input/recipe-names.ts';
 import type { Lock } from '../../client/locks/lock.ts';
 import { Permit } from '../../client/locks/permit.ts';
-import { DURATION_MS_MAX, requireName } from '../../client/recipes/names.ts';
 import { PeriodMarker } from '../../client/recipes/once-per.ts';
 import { codes, ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';

@@ -3,8 +3,8 @@ import { number, OptionTable, text } from '../../base/option-table.ts';
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { KeyvalError } from '../../errors.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import { nameProblem, requireInteger, requireName } from '../input/recipe-names.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
-import { nameProblem, requireInteger, requireName } from '../recipes/names.ts';
 import {
   HISTORY_RUNS_MAX,
   includeAttempt,

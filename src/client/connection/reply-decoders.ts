@@ -7,8 +7,8 @@ import { EXPORTED_TEXT } from '../../protocol/export-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
+import { isMarker, MARKER_BYTES } from '../input/cached-markers.ts';
 import type { Codec } from '../input/codecs.ts';
-import { isMarker, MARKER_BYTES } from '../namespaces/cached-markers.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { AssembledValue } from './fragmented-replies.ts';
 

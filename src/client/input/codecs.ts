@@ -9,7 +9,7 @@ import { PackedError, packedTypeOf } from '../../base/packed.ts';
 import { printable } from '../../base/printable.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { isMarker } from '../namespaces/cached-markers.ts';
+import { isMarker } from './cached-markers.ts';
 import type { Key } from './key-buffer.ts';
 import { withKeyInMessage } from './key-in-errors.ts';
 
@@ -186,7 +186,7 @@ interface Loss {
 function findLoss(given: unknown, name: string | number): Loss | null {
   let value = given as Record<string, unknown> | number | null;
   if (typeof value === 'object' && typeof value?.toJSON === 'function') {
-    if (value.toJSON === Date.prototype.toJSON || value.toJSON === Buffer.prototype.toJSON) return null;
+    if (value.toJSON === Buffer.prototype.toJSON || isPlainDate(value)) return null;
     value = value.toJSON(String(name));
   }
   if (typeof value === 'number')
@@ -208,6 +208,10 @@ function findLoss(given: unknown, name: string | number): Loss | null {
     if (loss !== null && Object.hasOwn(value, field)) return { ...loss, path: `.${field}${loss.path}` };
   }
   return null;
+}
+
+function isPlainDate(value: object): boolean {
+  return types.isDate(value) && !Object.hasOwn(value, 'toJSON');
 }
 
 function mayBeLost(value: unknown): boolean {

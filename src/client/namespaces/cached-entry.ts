@@ -6,13 +6,13 @@ import { type KeyvalError, usage } from '../../errors.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import { cacheKeyOf } from '../cache/cached-reads.ts';
 import { LastValues, type Observation } from '../cache/last-values.ts';
+import { isMarker, NULL, PLACEHOLDER } from '../input/cached-markers.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { freshReadFlagsOf } from '../input/options.ts';
 import type { ReadOptions, RequestOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { isMarker, NULL, PLACEHOLDER } from './cached-markers.ts';
 import { limitValidation, type NamespaceHost } from './host.ts';
 import type { Scope } from './scope.ts';
 

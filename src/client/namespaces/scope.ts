@@ -3,16 +3,16 @@ import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
 import { type KeyvalError, usage } from '../../errors.ts';
+import { isMarker } from '../input/cached-markers.ts';
 import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
+import { requireName } from '../input/recipe-names.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
-import { requireName } from '../recipes/names.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
-import { isMarker } from './cached-markers.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
 import { SchemaWarnings, type Warn } from './schema-warnings.ts';
 

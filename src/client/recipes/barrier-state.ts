@@ -3,8 +3,8 @@
  * participants, so the cost of an event must not grow with their number.
  */
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
+import { statePart } from '../input/recipe-names.ts';
 import type { WatchEvent } from '../watch/updates.ts';
-import { statePart } from './names.ts';
 
 interface Arrival {
   readonly count: number;

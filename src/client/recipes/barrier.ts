@@ -9,11 +9,11 @@ import { KeyvalError, usage } from '../../errors.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import { countMismatchError, requireInteger, requireName, stateKey, statePrefix } from '../input/recipe-names.ts';
 import { validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
-import { countMismatchError, requireInteger, requireName, stateKey, statePrefix } from './names.ts';
 import type { StateView } from './state-view.ts';
 
 /** The options of `Barrier.wait`. */

@@ -1,7 +1,7 @@
 /** The options of `cached`, and their validation. */
 import { number, OptionTable } from '../../base/option-table.ts';
+import { DURATION_MS_MAX, requireInteger } from '../input/recipe-names.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { DURATION_MS_MAX, requireInteger } from './names.ts';
 
 /** The options of `cached`. `failFast` is on by default, and `signal` ends only this caller's wait. */
 export interface CachedOptions extends RequestOptions {

@@ -4,6 +4,7 @@ import { KeyvalError, withCaller } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { Key } from '../input/key-buffer.ts';
+import { requireBody } from '../input/recipe-names.ts';
 import type { RequestOptions } from '../input/request-options.ts';
 import { runDetached } from '../locks/flows.ts';
 import type { CachedEntry, Reading, Result } from '../namespaces/cached-entry.ts';
@@ -11,7 +12,6 @@ import type { Scope } from '../namespaces/scope.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { CachedComputations, type Job, lateError, type Progress, sourceErrors } from './cached-computations.ts';
 import { type CachedOptionsFor, cachedSettings } from './cached-options.ts';
-import { requireBody } from './names.ts';
 
 /**
  * The maximum number of takeovers in a row. Without this limit, a computation that waits for its own key would take

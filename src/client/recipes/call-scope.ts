@@ -5,8 +5,10 @@ import type { TimerHandle } from '../../base/ports.ts';
 import { captureStack, KeyvalError, withCaller } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
-import { CHECK_MS } from '../drain.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
+
+/** The interval at which a call checks whether a drain still needs it. */
+const CHECK_MS = 100;
 
 /** The part of a client that recipes with locks use. */
 export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose' | 'onDrain' | 'drain'>;

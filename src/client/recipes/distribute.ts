@@ -11,6 +11,8 @@ import type { ClientCore } from '../client-core.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { lockSettings } from '../input/lock-options.ts';
+import { encodeHashes, ITEMS_PREFIX, SHARE_PREFIX } from '../input/member-values.ts';
+import { itemSuffix, requireBody, requireName, statePrefix } from '../input/recipe-names.ts';
 import { runDetached } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import type { Registration } from '../locks/registration.ts';
@@ -41,9 +43,8 @@ import {
   type Ownership,
   validateDistribution,
 } from './distribution-options.ts';
-import { encodeHashes, ITEMS_PREFIX, planShares, SHARE_PREFIX } from './distribution-plan.ts';
+import { planShares } from './distribution-plan.ts';
 import { runItem, type Setup, untilAborted } from './distribution-run.ts';
-import { itemSuffix, requireBody, requireName, statePrefix } from './names.ts';
 
 export type { DistributedItems, DistributeOptions, ItemCallback, Ownership };
 

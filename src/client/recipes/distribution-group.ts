@@ -6,7 +6,7 @@ import { largestOf, pushAll } from '../../base/arrays.ts';
 import { finish } from '../../base/mix.ts';
 import type { Random } from '../../base/ports.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
-import { contentOf, hashesIn, hashOf, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
+import { contentOf, hashesIn, hashOf, ITEMS_PREFIX, SHARE_PREFIX } from '../input/member-values.ts';
 
 const MEMBER_SUFFIX = `00000001${KEEP_SUFFIX}`;
 const FAILURES_SUFFIX = `00000002${KEEP_SUFFIX}`;

@@ -2,9 +2,9 @@
 import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
+import { requireInteger } from '../input/recipe-names.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { errorHandler } from './callback-failures.ts';
-import { requireInteger } from './names.ts';
 
 /** The options of `distribute`. `leaseMs` and `delayMs` have the same meaning as for a lock. */
 export interface DistributeOptions<I = string> extends Pick<LockOptions, 'leaseMs' | 'delayMs'> {

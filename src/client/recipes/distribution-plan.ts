@@ -1,40 +1,16 @@
 /**
  * Assigns the items of `distribute` to its members. Each member has two ephemeral keys: `items/ID` has the items that
- * it can work on, and `share/ID` those that it was last assigned. A value is a sequence of 48-bit hashes, the first of
- * which is that of its key. Members of different releases must compute the same plan from the same keys.
+ * it can work on, and `share/ID` those that it was last assigned. Members of different releases must
+ * compute the same plan from the same keys.
  */
 
-import { absorbText, finish } from '../../base/mix.ts';
+import { contentOf, hashesIn, ITEMS_PREFIX, SHARE_PREFIX } from '../input/member-values.ts';
 
-const HASH_BYTES = 6;
 /** The maximum number of items, whose hashes must fit into an ephemeral value. */
 export const ITEMS_MAX = 10_000;
-export const ITEMS_PREFIX = 'items/';
-export const SHARE_PREFIX = 'share/';
 
 /** The hashes of a member's items. The last one is the first to move. */
 type Share = number[];
-
-export function hashOf(text: string): number {
-  return (finish(absorbText(0x9e3779b9, text)) >>> 16) * 2 ** 32 + finish(absorbText(0x243f6a88, text));
-}
-
-export function encodeHashes(key: string, hashes: Iterable<number>): Buffer {
-  const all = [hashOf(key), ...Float64Array.from(hashes).sort()];
-  const value = Buffer.alloc(all.length * HASH_BYTES);
-  for (const [index, hash] of all.entries()) value.writeUIntBE(hash, index * HASH_BYTES, HASH_BYTES);
-  return value;
-}
-
-/** Returns the bytes after the hash of the key, or none if the value was not written by `encodeHashes` for this key. */
-export function contentOf(key: string, value: Buffer | null | undefined): Buffer {
-  const isValid = value?.length && value.length % HASH_BYTES === 0 && value.readUIntBE(0, HASH_BYTES) === hashOf(key);
-  return isValid ? value.subarray(HASH_BYTES) : Buffer.alloc(0);
-}
-
-export function* hashesIn(content: Buffer): Generator<number> {
-  for (let offset = 0; offset < content.length; offset += HASH_BYTES) yield content.readUIntBE(offset, HASH_BYTES);
-}
 
 function smallestOf(shares: readonly Share[]): Share {
   return shares.reduce((smallest, share) => (share.length < smallest.length ? share : smallest));

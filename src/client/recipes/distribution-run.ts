@@ -4,10 +4,10 @@ import { KeyvalError } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { fenceNamed } from '../input/fence.ts';
+import { itemSuffix } from '../input/recipe-names.ts';
 import type { Lock } from '../locks/lock.ts';
 import { unwrapAbort } from './call-scope.ts';
 import type { DistributeOptions, ItemCallback, Ownership } from './distribution-options.ts';
-import { itemSuffix } from './names.ts';
 
 /** @internal The arguments of one call of `distribute`. */
 export interface Setup<V, I> {

@@ -6,6 +6,7 @@ import type { ClientCore } from '../client-core.ts';
 import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
+import { requireBody, requireName } from '../input/recipe-names.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/error-classification.ts';
@@ -15,7 +16,6 @@ import type { MirrorOptions, WatchEvent, WatchOptions } from '../watch/updates.t
 import type { Watch } from '../watch/watch.ts';
 import { CallScope, unavailableError, unwrapAbort } from './call-scope.ts';
 import { clientValues, type EphemeralValues } from './ephemeral-values.ts';
-import { requireBody, requireName } from './names.ts';
 import type { StateView } from './state-view.ts';
 import { statesOf } from './states.ts';
 

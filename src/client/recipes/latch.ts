@@ -8,9 +8,6 @@ import { KeyvalError, usage } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { withoutIndex } from '../transactions/operations.ts';
-import { CallScope, type RecipeCore, unavailableError } from './call-scope.ts';
 import {
   countMismatchError,
   DURATION_MS_MAX,
@@ -19,7 +16,10 @@ import {
   requireName,
   stateKey,
   statePrefix,
-} from './names.ts';
+} from '../input/recipe-names.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { withoutIndex } from '../transactions/operations.ts';
+import { CallScope, type RecipeCore, unavailableError } from './call-scope.ts';
 import type { StateView } from './state-view.ts';
 import { statesOf } from './states.ts';
 

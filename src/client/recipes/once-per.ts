@@ -5,10 +5,10 @@ import type { ClientCore } from '../client-core.ts';
 import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
+import { DURATION_MS_MAX, requireBody, requireInteger, requireName, stateKey } from '../input/recipe-names.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
-import { DURATION_MS_MAX, requireBody, requireInteger, requireName, stateKey } from './names.ts';
 import type { StateView } from './state-view.ts';
 
 /** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */

@@ -17,9 +17,16 @@ import {
 import type { Entry } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import {
+  bucketKey,
+  counterKey,
+  DURATION_MS_MAX,
+  requireInteger,
+  requireName,
+  statePrefix,
+} from '../input/recipe-names.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
-import { bucketKey, counterKey, DURATION_MS_MAX, requireInteger, requireName, statePrefix } from './names.ts';
 import { formatReceipt, NONCE_BYTES, parseReceipt, receiptKey, roundKey } from './receipts.ts';
 import type { StateView } from './state-view.ts';
 

@@ -3,9 +3,9 @@ import { anything, describeValue, flag, number, OptionTable, signal, text } from
 import { usage } from '../../errors.ts';
 import type { Instant } from '../../waiting.ts';
 import type { LockOptions } from '../input/lock-options.ts';
+import { DURATION_MS_MAX, requireInteger } from '../input/recipe-names.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { errorHandler } from './callback-failures.ts';
-import { DURATION_MS_MAX, requireInteger } from './names.ts';
 import type { PeriodRun } from './once-per.ts';
 import { DEFAULT_POLICY, type Policy } from './schedule-plan.ts';
 

@@ -3,7 +3,7 @@
  * it without a scan.
  */
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
-import { stateKey } from './names.ts';
+import { stateKey } from '../input/recipe-names.ts';
 
 /** The latest attempt to run a schedule. Times are Unix times in milliseconds. */
 export interface ScheduleAttempt {

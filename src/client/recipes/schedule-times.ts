@@ -2,7 +2,7 @@
 import { describeValue } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
 import { instantAt } from '../../waiting.ts';
-import { DURATION_MS_MAX, requireInteger } from './names.ts';
+import { DURATION_MS_MAX, requireInteger } from '../input/recipe-names.ts';
 import { parseCron } from './schedule-cron.ts';
 import { memoize } from './schedule-memo.ts';
 import { TimeZone } from './schedule-zone.ts';

@@ -10,12 +10,12 @@ import type { ClientPorts } from '../connection/node-link.ts';
 import type { RunningCall } from '../drain.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { lockSettings } from '../input/lock-options.ts';
+import { requireBody, requireName } from '../input/recipe-names.ts';
 import { runDetached } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage, limitWarnings } from '../requests/error-classification.ts';
 import { CallScope } from './call-scope.ts';
 import { errorText } from './callback-failures.ts';
-import { requireBody, requireName } from './names.ts';
 import { ControlReader } from './schedule-control.ts';
 import { parsePolicy, pickLockOptions, type ScheduleOptions } from './schedule-options.ts';
 import {

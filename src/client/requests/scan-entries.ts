@@ -2,10 +2,10 @@
 import { readBigU64, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_NOT_INCLUDED } from '../../protocol/client-codec.ts';
+import { isMarker } from '../input/cached-markers.ts';
 import { type Codec, decodeError, TextReader } from '../input/codecs.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
-import { isMarker } from '../namespaces/cached-markers.ts';
-import { isOwnRecord, mayBeOwnRecord } from '../recipes/names.ts';
+import { isOwnRecord, mayBeOwnRecord } from '../input/recipe-names.ts';
 
 /** A key returned by `scan` or `range`, with its value and metadata. */
 export interface ScannedEntry<V> {

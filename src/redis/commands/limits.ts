@@ -1,5 +1,5 @@
 /** KV.LIMIT, which calls the rate limiter that Node.js and HTTP clients also use (C27). */
-import { DURATION_MS_MAX } from '../../client/recipes/names.ts';
+import { DURATION_MS_MAX } from '../../client/input/recipe-names.ts';
 import { type LimitRequest, prepareLimitCall } from '../../gateway/limits.ts';
 import { RATE_FIELD_MAX } from '../../protocol/token-bucket.ts';
 import { actorOf } from '../audit.ts';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { z } from 'zod';
 import { KeyvalStore } from '../../../src/adapters/keyv.ts';
 import type { Fence } from '../../../src/client/input/fence.ts';
-import { stateKey } from '../../../src/client/recipes/names.ts';
+import { stateKey } from '../../../src/client/input/recipe-names.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';

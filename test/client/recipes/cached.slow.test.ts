@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import type { Client } from '../../../src/client/client.ts';
-import { NULL, PLACEHOLDER } from '../../../src/client/namespaces/cached-markers.ts';
+import { NULL, PLACEHOLDER } from '../../../src/client/input/cached-markers.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';

@@ -1,6 +1,7 @@
 /** The assignment of items to the members of `distribute`. */
 import test from 'ava';
-import { encodeHashes, hashOf, planShares } from '../../../src/client/recipes/distribution-plan.ts';
+import { encodeHashes, hashOf } from '../../../src/client/input/member-values.ts';
+import { planShares } from '../../../src/client/recipes/distribution-plan.ts';
 import { range } from './support/fleet.ts';
 
 function write(keys: Map<string, Buffer>, key: string, hashes: number[]): void {

@@ -1,8 +1,8 @@
 /** The recipes on a simulated cluster, with failing nodes and clients, a full node and a restricted user. */
 import { once } from 'node:events';
 import type { Client } from '../../../src/client/client.ts';
+import { counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { BarrierWaitOptions } from '../../../src/client/recipes/barrier.ts';
-import { counterKey } from '../../../src/client/recipes/names.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';

@@ -1,6 +1,6 @@
 /** `peek`, `block` and the token bucket of `kv.rateLimiter` against a real node, and their bad input. */
 import test from 'ava';
-import { bucketKey, counterKey } from '../../../src/client/recipes/names.ts';
+import { bucketKey, counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { Client, RateLimiterOptions, RateLimitResult } from '../../../src/client.ts';
 import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';

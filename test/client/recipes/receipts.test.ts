@@ -1,7 +1,7 @@
 /** C27: the form of a rate limiter's receipts, and the keys of its reservations. */
 import test from 'ava';
 import { hashSlot } from '../../../src/base/hash-slot.ts';
-import { bucketKey, counterKey, isOwnRecord } from '../../../src/client/recipes/names.ts';
+import { bucketKey, counterKey, isOwnRecord } from '../../../src/client/input/recipe-names.ts';
 import { formatReceipt, parseReceipt, receiptKey, roundKey } from '../../../src/client/recipes/receipts.ts';
 import fc from '../../helpers/fast-check.ts';
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { counterKey, escapeId, statePrefix } from '../../../src/client/recipes/names.ts';
+import { counterKey, escapeId, statePrefix } from '../../../src/client/input/recipe-names.ts';
 import type { Client, KeyvalError } from '../../../src/index.ts';
 import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';

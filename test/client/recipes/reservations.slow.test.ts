@@ -1,5 +1,5 @@
 /** C27: reservations in rate limiters on a simulated cluster, with failovers, a store and a full node. */
-import { bucketKey, counterKey } from '../../../src/client/recipes/names.ts';
+import { bucketKey, counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
 import { beforeSending, handOver, rebuild, replicaVerdicts } from '../../node/support/coordination.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';

@@ -1,5 +1,5 @@
 /** C27: rate limiters on a simulated cluster, with failovers, a store, a full node and users. */
-import { bucketKey } from '../../../src/client/recipes/names.ts';
+import { bucketKey } from '../../../src/client/input/recipe-names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';

@@ -2,7 +2,7 @@
  * Tests a rate limit that several clients share (C27). Each allowed call must have its own committed increment, and
  * each window must stay within the limit. Windows use the log entries' timestamps, so client clocks do not matter.
  */
-import { counterKey } from '../../../src/client/recipes/names.ts';
+import { counterKey } from '../../../src/client/input/recipe-names.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';

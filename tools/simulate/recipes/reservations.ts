@@ -2,7 +2,7 @@
  * Tests reservations in a rate limiter (C27). Clients reserve, settle each other's receipts early, late and twice, and
  * also consume, block and reset. A model checks how each committed log entry changes the amount in use.
  */
-import { bucketKey, counterKey } from '../../../src/client/recipes/names.ts';
+import { bucketKey, counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { RateLimiter } from '../../../src/client/recipes/rate-limiter.ts';
 import { roundKey } from '../../../src/client/recipes/receipts.ts';
 import { KeyvalError } from '../../../src/errors.ts';

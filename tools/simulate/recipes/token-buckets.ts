@@ -4,7 +4,7 @@
  * identifies its log entry.
  */
 import { readU48 } from '../../../src/base/bytes.ts';
-import { bucketKey } from '../../../src/client/recipes/names.ts';
+import { bucketKey } from '../../../src/client/input/recipe-names.ts';
 import type { RateLimiter, RateLimitResult } from '../../../src/client/recipes/rate-limiter.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { RATE_COST, RateAction, rateActionOf } from '../../../src/protocol/token-bucket.ts';

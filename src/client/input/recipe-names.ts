@@ -14,9 +14,9 @@ import {
 } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { rejectOversizedKey } from '../input/key-buffer.ts';
-import { formatKey } from '../input/key-in-errors.ts';
-import { encodeHashes, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
+import { rejectOversizedKey } from './key-buffer.ts';
+import { formatKey } from './key-in-errors.ts';
+import { encodeHashes, ITEMS_PREFIX, SHARE_PREFIX } from './member-values.ts';
 
 const NAME_BYTES_MAX = 1024;
 /** The longest window, period or TTL of a recipe, which is about ten years. */
