@@ -48,6 +48,8 @@ export class EndpointSurvey {
   #awaited: Set<string> | null = null;
   /** The functions that resume the logins that wait for the choice, by endpoint. */
   readonly #held: Map<string, () => void> = new Map();
+  /** For each endpoint that was unreachable before the first login, the function that dials it again. */
+  readonly #redials: Map<string, () => void> = new Map();
   #preferredId = '';
   #choiceTimer: TimerHandle | null = null;
 
@@ -73,9 +75,15 @@ export class EndpointSurvey {
   /** Calls `resume`, possibly immediately, when a cluster has been chosen or there is a `conflict`. */
   hold(endpoint: string, resume: () => void): void {
     this.#held.set(endpoint, resume);
+    // The nodes may have started after the client, so their earlier failures prove nothing.
+    this.#redials.delete(endpoint);
+    for (const other of this.#redials.keys()) this.#awaited?.add(other);
+    const redials = [...this.#redials.values()];
+    this.#redials.clear();
     this.#awaited?.delete(endpoint);
     this.#choose();
     if (!this.isChoosing || this.#choiceTimer !== null) return;
+    for (const redial of redials) redial();
     this.#choiceTimer = this.#parts.ports.timers.after(CHOICE_WAIT_MS, () => this.stopWaiting());
     this.#choiceTimer.keepProcess?.(false);
   }
@@ -85,9 +93,14 @@ export class EndpointSurvey {
     this.#held.delete(endpoint);
   }
 
-  /** Leaves an endpoint out of the choice until its next login, because a round of connection attempts has failed. */
-  onUnreachable(endpoint: string): void {
+  /**
+   * Leaves an endpoint out of the choice until its next login, because a round of connection attempts has failed.
+   * @param redial Starts another round immediately. It is null if the node has rejected the login.
+   */
+  onUnreachable(endpoint: string, redial: (() => void) | null): void {
     if (this.#awaited === null) return;
+    if (redial !== null && this.#choiceTimer === null) this.#redials.set(endpoint, redial);
+    else this.#redials.delete(endpoint);
     this.#awaited.delete(endpoint);
     if (isCluster(this.#outcomes.get(endpoint))) this.#outcomes.delete(endpoint);
     this.#choose();
@@ -105,9 +118,10 @@ export class EndpointSurvey {
     if (this.#awaited === null || this.#held.size === 0) return;
     const votes = this.#votes(this.#awaited);
     const named = votes.filter((vote) => vote !== null);
+    const preferred = named.find(({ id }) => id !== '' && id === this.#preferredId);
+    if (preferred === undefined && this.#preferredId !== '' && votes.includes(null)) return;
     const winner =
-      named.find(({ id }) => id !== '' && id === this.#preferredId) ??
-      named.find((one) => 2 * named.filter((other) => isSameCluster(one, other)).length > votes.length);
+      preferred ?? named.find((one) => 2 * named.filter((other) => isSameCluster(one, other)).length > votes.length);
     let first: string | undefined;
     if (winner !== undefined) {
       // The client rejects other clusters only once it is connected to the winner.

@@ -177,7 +177,7 @@ export class NodeLink implements ConnectionReader {
         survey.isChoosing ? this.#hold(connection, welcome) : this.#onConnected(connection, welcome),
       onFailed: (failures) => {
         this.#onUnreachable(failures);
-        survey.onUnreachable(this.endpoint);
+        survey.onUnreachable(this.endpoint, this.lastError?.retryable ? () => this.redial() : null);
       },
     });
   }

@@ -5,8 +5,9 @@ import type { Timers } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff, delay, withTimeout } from '../../waiting.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import { hashOf } from '../input/member-values.ts';
 import { reportFailure } from './callback-failures.ts';
-import { hashOf, ITEMS_MAX } from './distribution-plan.ts';
+import { ITEMS_MAX } from './distribution-plan.ts';
 
 const ITEM_BYTES_MAX = 1024;
 const DEFAULT_REFRESH_MS = 30_000;

@@ -56,7 +56,7 @@ for (const failure of ['silent', 'broken'] as const) {
     t.is(world.outcome, 'pending');
     await world.logIn(B, 'c1');
     t.is(world.outcome, 'c1');
-    t.deepEqual(world.dialled, [A, B, C]);
+    t.deepEqual(world.dialled, failure === 'broken' ? [A, B, C, C] : [A, B, C]);
   });
 }
 
@@ -212,4 +212,23 @@ test('closing a client during the choice closes the connections that wait for it
   await world.pass(1000);
   t.true(world.end(A).channel.closed);
   t.false(world.told.includes(`${A} connected`));
+});
+
+test("a further session waits for its client's cluster although a majority has replied first", async (t) => {
+  const world = await ChoosingWorld.connecting([A, B, C], {}, 'c1');
+  await world.logIn(A, 'c2');
+  await world.logIn(B, 'c2');
+  await world.logIn(C, 'c1');
+  t.is(world.outcome, 'c1');
+});
+
+test('a client that started before the nodes dials them all again at its first login, and compares them', async (t) => {
+  const world = await ChoosingWorld.connecting([A, B]);
+  await world.end(A).break();
+  await world.pass(500);
+  await world.end(B).break();
+  await world.logIn(A, 'c1');
+  t.is(world.outcome, 'pending');
+  await world.logIn(B, 'c2');
+  t.is(await world.settled(), 'KV_WRONG_CLUSTER');
 });
