@@ -1,8 +1,8 @@
 /**
  * Reads and writes the sessions of one store, and their entries in the index of users.
  *
- * A save requires the revision that it is based on, so a request that loaded a session notices that the session has
- * ended in the meantime. Without an index, a save is one put unless another write has intervened.
+ * A request that loaded a session notices that the session has ended in the meantime. Without an index, its save is one
+ * request that requires the key to exist. With an index or a large session, it requires the revision that it is based on.
  */
 import type { SessionData } from 'express-session';
 import type { TextView } from '../client/client.ts';
@@ -79,6 +79,9 @@ export class SessionRecords {
 
   async set(id: string, session: SessionData): Promise<void> {
     const change = this.#changeTo(session, this.#ttlOf(session));
+    const [key, value] = this.#keys.encode(id, change.json);
+    if (this.#index === null && change.ttlMs > 0 && Buffer.byteLength(value) <= INLINE_VALUE_BYTES_MAX)
+      return this.#inOrder(id, false, (kv) => this.#saveDirectly(kv, id, session, change, [key, value]));
     await this.#inOrder(id, true, async (kv) => {
       const loaded = this.#versionOf(id, session);
       // A new session replaces any other. Only the index needs to know which one that is.
@@ -93,6 +96,33 @@ export class SessionRecords {
       if (await this.#isRevoked(kv, origin)) await this.#update(kv, id, deleteIfOf(origin.user));
       this.#origins.delete(session);
     });
+  }
+
+  /** Saves a session with one request, so that later calls need not wait for its reply. */
+  async #saveDirectly(
+    kv: TextView,
+    id: string,
+    session: SessionData,
+    { ttlMs, cookie }: Change,
+    [key, value]: [string, string],
+  ): Promise<void> {
+    if (this.#versionOf(id, session) !== undefined) {
+      const operations = [
+        { check: key, exists: true },
+        { put: key, value, ttlMs },
+      ];
+      const written = await kv.atomic(operations).catch(ignoreConflict);
+      if (written !== null) this.#track(session, { key, revision: written.revision, user: null, cookie });
+      return;
+    }
+    // From now on, another save of this object must not undo a `destroy` that was called in between.
+    this.#track(session, { key, revision: 0n, user: null, cookie: null });
+    try {
+      this.#track(session, { key, revision: await kv.put(key, value, { ttlMs }), user: null, cookie });
+    } catch (error) {
+      for (const part of [session, session.cookie]) this.#versions.delete(part);
+      throw error;
+    }
   }
 
   /** Call it before `regenerate` destroys a session, and pass the new session to the function that it returns. */

@@ -123,13 +123,13 @@ test('a save, a destroy and another save that do not wait for each other leave n
   t.is(await store.get('a'), null);
 });
 
-test('an uncontended save takes one request, and a contended save takes three and wins', async (t) => {
+test('a save takes one request even if it is contended, and the later save wins', async (t) => {
   const kv = await server.client();
   const store = new KeyvalSessionStore(kv, { prefix: 'counted' });
   const submit = kv.dispatcher.submit.bind(kv.dispatcher);
   let requests = 0;
   kv.dispatcher.submit = (operation) => {
-    if (operation.key === 'counted/a') requests += 1;
+    if (`${Buffer.from(operation.key)}` === 'counted/a') requests += 1;
     submit(operation);
   };
   const countSave = async (saved: SessionData): Promise<number> => {
@@ -143,6 +143,30 @@ test('an uncontended save takes one request, and a contended save takes three an
   await store.touch('a', second);
   t.is(await countSave(Object.assign(first, { visits: 1 })), 1);
   t.is(await countSave(Object.assign(first, { visits: 2 })), 1);
-  t.is(await countSave(Object.assign(second, { visits: 3 })), 3);
+  t.is(await countSave(Object.assign(second, { visits: 3 })), 1);
   t.is((await store.get('a'))?.visits, 3);
+});
+
+test('a logout behind many saves of its session takes effect although the client closes', async (t) => {
+  const kv = await server.client();
+  const store = new KeyvalSessionStore(kv, { prefix: 'closing' });
+  await store.set('a', sessionOf('ada'));
+  const copies = await Promise.all(Array.from({ length: 20 }, () => store.get('a')));
+  const calls = [...copies.map((copy) => store.set('a', copy as SessionData)), store.destroy('a')];
+  await Promise.all([...calls, kv.close()]);
+  t.is(await (await server.client()).get('closing/a'), null);
+});
+
+test('a new session whose first save has failed can be saved again', async (t) => {
+  const kv = await server.client();
+  const store = new KeyvalSessionStore(kv, { prefix: 'retried' });
+  const { submit } = kv.dispatcher;
+  kv.dispatcher.submit = () => {
+    throw new Error('rejected');
+  };
+  const created = sessionOf('ada');
+  await t.throwsAsync(store.set('a', created));
+  kv.dispatcher.submit = submit;
+  await store.set('a', created);
+  t.is((await store.get('a'))?.user, 'ada');
 });
