@@ -410,3 +410,16 @@ scenario('drain() rejects oncePer and barriers if only callbacks and recipes hol
   t.deepEqual(await Promise.all(waits), Array(4).fill('KV_CLOSED'));
   await Promise.all([drained, ...work]);
 });
+
+for (const title of ['withPermit', 'Web Lock']) {
+  scenario(`a queued ${title} does not start after a drain has aborted the signals`, ONE_NODE, async (t, c) => {
+    const kv = await connect(c);
+    const job = JOBS[title] as Call;
+    const running = [job(kv, 'a', () => c.sleep(4400)), kv.lock('other', () => c.sleep(4900))].map(outcomeOf);
+    let hasStarted = false;
+    const queued = outcomeOf(job(kv, 'a', () => (hasStarted = true)));
+    await c.sleep(100);
+    await Promise.all([kv.drain(LIMIT), ...running]);
+    t.deepEqual([await queued, hasStarted], ['KV_CLOSED', false]);
+  });
+}

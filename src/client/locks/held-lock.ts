@@ -133,6 +133,11 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     this.stop(new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${this.name}`));
   }
 
+  /** Throws KV_CLOSED if a shutdown has signalled the lock before its job starts, because that job could never count. */
+  requireUninterrupted(): void {
+    if (this.#isInterrupted) throw withKey(new KeyvalError('KV_CLOSED', 'the client was closed'), this.key);
+  }
+
   /** Throws KV_LOCK_LOST if a shutdown has signalled the holder, whose callback may then have returned early. */
   throwIfInterrupted(): void {
     if (!this.#isInterrupted) return;

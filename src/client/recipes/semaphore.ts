@@ -198,6 +198,7 @@ export class Semaphore {
       throw usage('withPermit requires a function as its last argument, after any options');
     await using permit = await this.#acquire(options as AcquireOptions);
     try {
+      permit.grant.requireUninterrupted();
       const result = await this.#core.drain.track(() => body(permit), [permit], true);
       permit.throwIfLost();
       permit.grant.throwIfInterrupted();

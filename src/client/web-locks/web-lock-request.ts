@@ -161,7 +161,10 @@ export class WebLockRequest {
     else onAbort(stopSignal, onStop);
     holders.set(this.#key, others.add(this));
     const outcome = running
-      .run(async () => callback(new GrantedWebLock(name, mode, lock, this.#loss.signal)))
+      .run(async () => {
+        lock.grant.requireUninterrupted();
+        return callback(new GrantedWebLock(name, mode, lock, this.#loss.signal));
+      })
       .then((result) => this.#unlessInterrupted(lock, result));
     await outcome.then(ignore, ignore);
     const wasHeld = lock.held; // This checks the lease, and reports a loss that no timer has detected yet.

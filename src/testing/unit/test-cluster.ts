@@ -248,7 +248,8 @@ export class TestCluster implements AsyncDisposable {
   /** Closes all clients. */
   async close(): Promise<void> {
     if (this.#state === 'open') this.#state = 'closing';
-    await Promise.all([...this.#clients.keys()].map((client) => client.close()));
+    // The second call signals the jobs immediately.
+    await Promise.all([...this.#clients.keys()].flatMap((client) => [client.close(), client.close()]));
     this.#state = 'closed';
   }
 
