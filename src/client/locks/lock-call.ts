@@ -22,6 +22,8 @@ import { SlowTurnWait } from './slow-turn-wait.ts';
 
 /** How long a wait that only the async context makes suspect may last, before the client warns or fails it. */
 const PATIENCE_MS = 3000;
+/** How long a call waits for its turn before the client warns of a deadlock that the async context does not show. */
+const LONG_TURN_MS = 30_000;
 
 /** @internal */
 export class LockCall<V> {
@@ -174,7 +176,9 @@ export class LockCall<V> {
     const owner = given.turnOwner;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     using cleanup = new DisposableStack();
-    const timer = this.#core.dispatcher.ports.timers.after(PATIENCE_MS, () => {
+    const { timers } = this.#core.dispatcher.ports;
+    let timer = timers.after(PATIENCE_MS, () => {
+      timer = timers.after(LONG_TURN_MS - PATIENCE_MS, () => this.#warnOnce(held, longTurnWarning));
       const wait = cleanup.use(new SlowTurnWait(owner, [...this.#enclosingLocks(), ...(this.#turns ?? [])]));
       if (!wait.isInCycle()) return;
       if (this.#core.settings.strictTurns) this.#warnOnce(held, () => usage(turnCycleText(held)));
@@ -199,6 +203,11 @@ export class LockCall<V> {
 
 function turnCycleText({ name }: HeldLock): string {
   return `a nested call has waited ${PATIENCE_MS} ms for its turn under the lock on ${name}, and seems to wait for its own caller; pass the innermost callback's lock as within, and re-enter several keys in one call`;
+}
+
+function longTurnWarning({ name }: HeldLock): KeyvalError {
+  const text = `a nested call has waited ${LONG_TURN_MS} ms for its turn under the lock on ${name}; if an earlier callback awaits this call, pass that callback's lock as within`;
+  return usage(text);
 }
 
 function selfWaitWarning({ name }: HeldLock): KeyvalError {

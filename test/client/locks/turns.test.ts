@@ -108,6 +108,14 @@ scenario('a call in kv.flow() waits for a long turn whose context it has inherit
   t.is(await kv.get('count'), '2');
 });
 
+scenario('a wait for its own caller that the async context does not show causes a warning', {}, async (t, c) => {
+  const { kv, warnings, increment } = setUp(c);
+  const within = await kv.lock('count');
+  kv.lock('count', { within }, () => kv.flow(() => increment(within))).catch(() => undefined);
+  await c.sleep(31_000);
+  t.regex(warnings.join(), /waited 30000 ms for its turn under the lock on 'count'; if an earlier callback awaits/);
+});
+
 scenario('callbacks take turns although each names its own re-entered handle', {}, async (t, c) => {
   const { kv, increment } = setUp(c);
   await using within = await kv.lock('count');
