@@ -116,8 +116,10 @@ function decodeText(bytes: Uint8Array, start: number, end: number): string {
 
 export const stringCodec: Codec<string> = {
   encode: (value) => {
-    if (typeof value !== 'string')
-      throw usage(`value must be a string, got ${describe(value)}; use codec 'json' for other types`);
+    if (typeof value !== 'string') {
+      const advice = types.isUint8Array(value) ? "'buffer' for bytes" : "'json' for other types";
+      throw usage(`value must be a string, got ${describe(value)}; use codec ${advice}`);
+    }
     const short = encodeShort(value);
     if (short !== null) return short;
     if (!value.isWellFormed()) throw usage('the value contains a lone surrogate, which UTF-8 cannot encode');
@@ -204,8 +206,8 @@ function findLoss(given: unknown, name: string | number): Loss | null {
   if (lost !== null) return lost;
   for (const field in value) {
     const part = value[field];
-    const loss = mayBeLost(part) ? findLoss(part, field) : null;
-    if (loss !== null && Object.hasOwn(value, field)) return { ...loss, path: `.${field}${loss.path}` };
+    const loss = mayBeLost(part) && Object.hasOwn(value, field) ? findLoss(part, field) : null;
+    if (loss !== null) return { ...loss, path: `.${field}${loss.path}` };
   }
   return null;
 }

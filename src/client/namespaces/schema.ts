@@ -87,7 +87,9 @@ function withoutInput(issue: SchemaIssue): SchemaIssue {
   const { expected, code, type } = issue as { expected?: unknown; code?: unknown; type?: unknown };
   const rule = code ?? type;
   const invalid = typeof rule === 'string' ? `invalid (${rule})` : 'invalid';
-  const message = typeof expected === 'string' ? `expected ${expected}` : invalid;
+  // For other codes than those of a wrong type, ArkType quotes the value in `expected` too.
+  const isTypeName = typeof expected === 'string' && [undefined, 'invalid_type', 'domain'].includes(code as string);
+  const message = isTypeName ? `expected ${expected}` : invalid;
   return { message, path: keysOf(issue) };
 }
 

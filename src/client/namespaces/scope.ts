@@ -49,7 +49,7 @@ interface Listed<V> {
 
 const JSON_ADVICE = "; the namespace reads values as strings, so use codec 'json' if the schema expects another type";
 const INHERITED_ADVICE = '; the namespace inherits its schema, so pass another schema or schema: null for other values';
-const STORED_ADVICE = '; overwrite or delete it, or inspect it without the schema';
+const STORED_ADVICE = '; to inspect it, read it through a namespace with schema: null';
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** @internal Errors name the full key, because that is the one that an operator can look up. */

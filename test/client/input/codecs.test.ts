@@ -51,6 +51,10 @@ test('each codec rejects a value of an unsupported type and names the type', (t)
     "KV_USAGE: value must be a string, got Map; use codec 'json' for other types",
   );
   t.is(
+    refusal(() => stringCodec.encode(Buffer.of(1) as never)),
+    "KV_USAGE: value must be a string, got Buffer; use codec 'buffer' for bytes",
+  );
+  t.is(
     refusal(() => bufferCodec.encode('text' as never)),
     'KV_USAGE: value must be a Buffer or Uint8Array, got string',
   );
@@ -163,6 +167,16 @@ test('the json codec rejects a value that JSON would lose, such as a Map or NaN,
         `KV_USAGE: JSON cannot represent ${what} at value${path}`,
       );
     }),
+  );
+});
+
+test('the json codec finds a Map after an object that inherits a cycle', (t) => {
+  const prototype: Record<string, unknown> = {};
+  prototype.self = prototype;
+  const value = { row: Object.create(prototype), tags: new Map() };
+  t.regex(
+    refusal(() => jsonCodec.encode(value)),
+    /the Map at value\.tags/,
   );
 });
 

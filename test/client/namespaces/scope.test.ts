@@ -1,4 +1,5 @@
-/** Tests which schema a nested namespace gets. */
+/** Tests which schema a nested namespace gets, and what its errors reveal. */
+import { inspect } from 'node:util';
 import { z } from 'zod';
 import { scenario } from '../../node/support/stored-cluster.ts';
 
@@ -28,4 +29,14 @@ scenario('schema: null, another schema or a different codec replaces the inherit
   await members.namespace('d/', { schema: z.number() }).put('1', 3);
   await members.namespace('e/', { codec: 'string' }).put('1', 'text');
   t.deepEqual(await c.client.getMany(['members/b/c/1', 'members/d/1', 'members/e/1']), ['2', '3', 'text']);
+});
+
+scenario('an error omits the expectation of a union, in which ArkType quotes the stored value', {}, async (t, c) => {
+  const validate = (value: unknown) => ({
+    issues: [{ code: 'union', message: `was ${value}`, expected: `an email address or a UUID (was ${value})` }],
+  });
+  await c.client.put('contacts/1', 'swordfish');
+  const contacts = c.client.namespace('contacts/', { schema: { '~standard': { version: 1, validate } } });
+  const error = await t.throwsAsync(contacts.get('1'), { message: /invalid \(union\)/ });
+  t.notRegex(inspect(error, { depth: 9 }), /swordfish/);
 });

@@ -130,7 +130,7 @@ export class StandaloneVine extends SharedVine<false> {
     const isAnonymous = cluster === DEFAULT_CLUSTER && secret === null;
     if (isAnonymous && sources.some(({ kind }) => kind === 'multicast'))
       throw usage(
-        "join('multicast') requires Vine({ cluster }) or Vine({ secret }); otherwise unrelated applications on this network would merge their maps",
+        "join('multicast') requires Vine({ secret }), or Vine({ cluster, insecure: true }); otherwise unrelated applications on this network would merge their maps",
       );
     for (const source of isLoopbackOnly ? sources : []) {
       if (source.kind === 'multicast') throw notLoopbackError('join', source.text);

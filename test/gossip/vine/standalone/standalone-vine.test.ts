@@ -90,7 +90,7 @@ test('V10: joining by multicast throws unless a cluster name or a secret is set'
   const port = portOf(await listening(t));
   const vine = idle(t).listen(port, '127.0.0.1');
   const failed = new Promise((resolve) => vine.on('error', resolve));
-  t.throws(() => vine.join('multicast'), { code: 'KV_USAGE', message: /Vine\(\{ cluster \}\)/ });
+  t.throws(() => vine.join('multicast'), { code: 'KV_USAGE', message: /Vine\(\{ cluster, insecure: true \}\)/ });
   await failed;
 });
 
