@@ -157,7 +157,7 @@ test("a schema's issues about a stored value have their paths and the expected t
     v.object({ users: v.array(v.object({ age: v.number() })) }),
   ]) {
     const reading = json.namespace<unknown, unknown>('', { schema }).get('issues');
-    const error = await t.throwsAsync(reading, { message: /users\.0\.age: expected number; overwrite/ });
+    const error = await t.throwsAsync(reading, { message: /users\.0\.age: expected number; to inspect it/ });
     t.deepEqual(error.cause, { issues: [{ message: 'expected number', path: ['users', 0, 'age'] }] });
   }
 });
