@@ -124,7 +124,10 @@ export function systemSettings<V>(
  * Creates a client that uses real sockets. It starts to connect immediately.
  * @param acceptsAnyCluster If true, the client uses the cluster that replies first, instead of that of the majority.
  */
-export function systemClient<V>(settings: ClientSettings<V>, { acceptsAnyCluster = false } = {}): Client<V> {
+export function systemClient<V>(
+  settings: ClientSettings<V>,
+  { acceptsAnyCluster = false }: { readonly acceptsAnyCluster?: boolean } = {},
+): Client<V> {
   if (settings.tls !== null) loadTls(settings.tls);
   const client = new Client<V>(settings, systemPorts());
   client.dispatcher.checksEndpoints = true;

@@ -164,7 +164,7 @@ for (const [fault, disturb] of Object.entries(FAILOVERS)) {
 scenario("a token bucket's updates to its key reach watches and client-side caches", {}, async (t, c) => {
   const { client } = c.sim.addClient({ nearCache: true });
   const [limiter, key] = [hourly(client), bucketKey('own/rate', 'a')];
-  await using mirror = await c.client.mirror('own/');
+  await using mirror = await c.client.mirror('own/rate/bucket/');
   await limiter.consume('a');
   for (let read = 0; read < 6; read += 1) await client.get(key);
   await limiter.block('a', 2 * HOUR_MS);

@@ -392,7 +392,7 @@ scenario(
     const [lost, retained] = [keyIn(c, 1), keyIn(c, 2)];
     for (const seat of c.backups) Object.assign(nodeOf(seat).context.backups[1] ?? {}, { record: () => false });
     const replies = pipelined(redis, `INCR ${lost}`, `HINCRBY ${retained} f 1`, `INCR ${lost}`);
-    while ((await c.client.get(retained)) === null) await c.sleep(1);
+    while ((await c.client.text.get(retained)) === null) await c.sleep(1);
     c.kill([c.primary]);
     t.deepEqual(await replies, [1, 1, 2]);
     t.deepEqual(await inTurn(redis, `GET ${lost}`, `HGET ${retained} f`), ['2', '1']);
