@@ -423,3 +423,26 @@ for (const title of ['withPermit', 'Web Lock']) {
     t.deepEqual([await queued, hasStarted], ['KV_CLOSED', false]);
   });
 }
+
+for (const shutdown of SHUTDOWNS) {
+  scenario(`a standby runs on time after a run has finished during ${shutdown}()`, ONE_NODE, async (t, c) => {
+    const kv = await connect(c);
+    const times = new Map<string, number[]>(Array.from({ length: 20 }, (_, index) => [`job/${index}`, []]));
+    const start = (client: Client, runMs: number): void => {
+      for (const [name, own] of times) {
+        const job = ({ scheduledAt }: { scheduledAt: Date }) => own.push(scheduledAt.getTime()) && c.sleep(runMs);
+        void outcomeOf(client.schedule(name, { everyMs: 4000 }, job));
+      }
+    };
+    start(kv, 3500);
+    await c.until(() => times.values().every(({ length }) => length === 1));
+    const standby = await connect(c);
+    start(standby, 0);
+    await kv[shutdown](LIMIT);
+    const { clock } = standby.dispatcher.ports;
+    await c.until(() => times.values().every(({ length }) => length >= 2));
+    const lateMs = clock.unixMs() - (times.get('job/0')?.[1] as number);
+    t.true(lateMs < 500, `${lateMs} ms late on the simulated clock`);
+    for (const [first = 0, second] of times.values()) t.is(second, first + 4000);
+  });
+}

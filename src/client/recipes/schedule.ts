@@ -318,7 +318,8 @@ class Scheduler {
       result = failed(state, ended.error, ended.durationMs, this.#nowMs, this.#caller.policy);
     if (failure !== null) reportAttempt(this.#job, failure.error, ended, isFinalFailure(result));
     await this.#record({ ...entry, ...ended }, () => this.#records.endAttempt(result));
-    if (ended.result === 'failed') await this.#wakeOthers(hold.lock);
+    // The others poll a running attempt slowly, so they could miss the next occurrence after this process has left.
+    if (ended.result === 'failed' || this.#job.core.drain.phase !== 'open') await this.#wakeOthers(hold.lock);
   }
 
   /** Runs what an operator has requested, unless a retry has completed that occurrence in the meantime. */
