@@ -2,8 +2,9 @@
  * `npm run bench -- release`: builds the newest release from the git history, and runs parts of other suites with
  * `--against` that build. It reports the ratios without judging them, because they depend on the machine's load.
  */
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { unlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { flag, runTool, someOf, usage } from '../options.ts';
@@ -28,7 +29,7 @@ const PARTS = {
 await runTool(
   {
     name: 'bench -- release',
-    about: 'Compares this checkout with the newest release. Needs Linux, the git history and redis-server.',
+    about: 'Compares this checkout with the newest release. Needs Linux, npm, the git history and redis-server.',
     options: {
       suites: someOf('the suites to run', Object.keys(PARTS) as (keyof typeof PARTS)[]),
       quick: flag('only check that the comparison works, with runs that are too short for meaningful figures'),
@@ -38,6 +39,9 @@ await runTool(
     const release = await extract(NEWEST_RELEASE, prepareRun(tmpdir()), ['.']).catch((error: Error) => {
       throw usage(error.message);
     });
+    // The release's build checks the digests of libraries, so it needs the versions of its own lock file.
+    unlinkSync(join(release.root, 'node_modules'));
+    execFileSync(process.execPath, ['tools/set-up.mjs', '--without-dev'], { cwd: release.root, stdio: 'inherit' });
     console.log(
       `"The other checkout" is release ${NEWEST_RELEASE}. A ratio divides this checkout's figure by the other's.`,
     );
