@@ -11,8 +11,10 @@ import type { Detector } from './traits.ts';
  * run after the other real-time files, which could starve their processes for seconds.
  */
 export const SOLITARY_FILES: readonly string[] = [
+  'test/examples/redis-lock.slow.test.ts', // The example switches to another node if a ping takes two seconds.
   'test/hostile/attacks.slow.test.ts',
   'test/redis/differential.slow.test.ts', // A node waits only one second for a script that another node has loaded.
+  'test/redis/execution/live-cache.slow.test.ts', // Its script must finish within the gateway's time limit.
   'test/redis/execution/runaway-scripts.slow.test.ts', // It must not mistake a starved node's failover for a stall.
   'test/redis/library-sizes.slow.test.ts', // Its scripts and blocks must finish within the gateway's time limits.
   'test/tools/chaos/bad-disk.slow.test.ts',
