@@ -53,6 +53,8 @@ export const DEFAULT_POLICY: Policy = { attempts: 3, retryDelaysMs: [10_000, 60_
 export const SKEW_MS_MAX = 3_600_000;
 /** How far in the future a watermark may be for processes to wait for it. They dispute a later one. */
 const WAIT_MS_MAX = 86_400_000;
+/** How many interruptions of an occurrence or a manual run do not count as attempts. A job may cause its own shutdown. */
+export const FREE_INTERRUPTIONS = 3;
 const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, disputedAtMs: null };
 
 /** @internal Returns what the caller knows after it has read or written `state`. */
@@ -136,9 +138,18 @@ export function failed(
   return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
 }
 
-/** Returns the state after an attempt that has lost its lock without a result. A shutdown uses up no attempt. */
+/**
+ * @internal Returns true if a shutdown may interrupt the running attempt without using it up. Each such interruption
+ * adds a retry, so the state needs no counter.
+ */
+export function hasFreeInterruption({ last, retries, atMostOnce }: Started, policy: Policy = DEFAULT_POLICY): boolean {
+  return !atMostOnce && last.attempt + retries - policy.attempts < FREE_INTERRUPTIONS;
+}
+
+/** Returns the state after an attempt that has lost its lock without a result. */
 function abandoned(state: Started, nowMs: number, policy: Policy): Started {
-  if (state.retryAtMs === null) return failed(state, CRASH_TEXT, null, nowMs, policy);
+  if (state.retryAtMs === null || !hasFreeInterruption(state, policy))
+    return failed(state, CRASH_TEXT, null, nowMs, policy);
   // The callback may still be running, so the retry has the delay that a failure of this attempt would have.
   const delayMs = retryDelayMs(policy, state.retries);
   return failed({ ...state, retries: state.retries + 1 }, CRASH_TEXT, null, nowMs, policy, delayMs);

@@ -135,7 +135,7 @@ export class ScheduleRecords {
         ? { ...state, last: ended, retryAtMs: isDone ? null : state.retryAtMs }
         : null,
     );
-    const manual = isHandedOver ? requested : { ...requested, ...ended };
+    const manual = { ...requested, ...(isHandedOver ? { interruptions: (requested.interruptions ?? 0) + 1 } : ended) };
     await this.changeControl((control) => {
       const failingAtMs = isDone && control.failedAtMs === ended.scheduledAtMs ? null : control.failingAtMs;
       return isSameAttempt(ended, control.manual) ? { ...control, failingAtMs, manual } : null;

@@ -35,13 +35,16 @@ export interface Outcome {
   readonly failure: { readonly error: unknown } | null;
 }
 
-/** @internal Runs the callback once. It never rejects. */
+/**
+ * @internal Runs the callback once. It never rejects.
+ * @param mayHandOver Whether an interruption by a shutdown does not count as an attempt.
+ */
 export async function runAttempt(
   job: Job,
   lock: Lock<unknown>,
   running: RunningCall,
   started: ScheduleAttempt,
-  atMostOnce: boolean,
+  mayHandOver: boolean,
 ): Promise<Outcome> {
   const { core, subject, relativeName, call, body } = job;
   const { clock, timers } = core.dispatcher.ports;
@@ -64,10 +67,9 @@ export async function runAttempt(
     return { ended: { ...started, result: 'succeeded', durationMs: elapsedMs() }, isHandedOver: false, failure: null };
   } catch (thrown) {
     const error = unwrapAbort(thrown, scope.signal);
-    // A shutdown uses up no attempt, because a rolling deployment may interrupt one process after another.
     // Before its signal, `close` can still fail a run by rejecting a call such as a wait at a barrier.
     const isRejected = core.drain.isClosing && keyvalErrorsIn(error).some(({ code }) => code === 'KV_CLOSED');
-    const isHandedOver = !hasStarted || ((call.signal.aborted || isRejected) && !atMostOnce);
+    const isHandedOver = !hasStarted || ((call.signal.aborted || isRejected) && mayHandOver);
     const isExpected = isHandedOver && call.signal.aborted && error === scope.signal.reason;
     const ended = { ...started, result: 'failed', durationMs: elapsedMs(), error: errorTextWithCauses(error) } as const;
     return { ended, isHandedOver, failure: isExpected ? null : { error } };

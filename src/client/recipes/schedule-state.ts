@@ -43,6 +43,8 @@ export interface ManualRun extends Omit<ScheduleAttempt, 'result'> {
   readonly requestedAtMs: number;
   /** The result. It is `requested` until a process starts the run. */
   readonly result: 'requested' | ScheduleAttempt['result'];
+  /** @internal How often a shutdown has interrupted the run. */
+  readonly interruptions?: number;
 }
 
 /** One of the recent runs of a schedule. */

@@ -22,7 +22,9 @@ import {
   type Caller,
   DEFAULT_POLICY,
   decide,
+  FREE_INTERRUPTIONS,
   failed,
+  hasFreeInterruption,
   observe,
   type Policy,
   SKEW_MS_MAX,
@@ -307,11 +309,11 @@ class Scheduler {
 
   async #runOccurrence(hold: Hold, state: Started): Promise<void> {
     const entry = this.#describeRun(state.last, false);
+    const isFree = hasFreeInterruption(state, this.#caller.policy);
     // The mark is written early, because the process may exit or be killed before the callback has ended.
-    const mark = (): unknown =>
-      state.atMostOnce || this.#records.markInterrupted(state.last, this.#nowMs).catch(() => undefined);
+    const mark = (): unknown => isFree && this.#records.markInterrupted(state.last, this.#nowMs).catch(() => undefined);
     const unlisten = this.#job.core.onClose(mark);
-    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, state).finally(unlisten);
+    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, isFree, state.nextAtMs).finally(unlisten);
     let result: Started = { ...state, last: ended };
     if (isHandedOver) result = { ...result, retries: state.retries + 1, retryAtMs: this.#nowMs };
     else if (ended.error !== null)
@@ -334,10 +336,8 @@ class Scheduler {
     const started = { scheduledAtMs, attempt: count + 1, result: 'running', durationMs: null, error: null } as const;
     await this.#control.write({ ...requested, ...started }, hold.lock);
     const entry = this.#describeRun(started, true);
-    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, {
-      atMostOnce: this.#caller.atMostOnce,
-      nextAtMs: null,
-    });
+    const isFree = !this.#caller.atMostOnce && (requested.interruptions ?? 0) < FREE_INTERRUPTIONS;
+    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, isFree, null);
     if (failure !== null) reportAttempt(this.#job, failure.error, ended, !isHandedOver && !hasRetry);
     await this.#record({ ...entry, ...ended }, () => this.#records.endManualRun(requested, ended, isHandedOver));
     await this.#wakeOthers(hold.lock);
@@ -356,14 +356,15 @@ class Scheduler {
   async #attempt(
     { lock, running, previous }: Hold,
     entry: ScheduleHistoryEntry,
-    { atMostOnce, nextAtMs }: Pick<ScheduleState, 'atMostOnce' | 'nextAtMs'>,
+    mayHandOver: boolean,
+    nextAtMs: number | null,
   ): Promise<Outcome> {
     const { startedAtMs: _startedAtMs, process: _process, manual: _manual, ...started } = entry;
     // The entry precedes the callback, so that the history names a process that the callback crashes.
     const adding = this.#tryWrite(this.#records.addRun(entry, previous));
     if ((nextAtMs ?? Infinity) - this.#nowMs > HURRY_MS) await adding;
     this.isRunning = true;
-    const outcome = await runAttempt(this.#job, lock, running, started, atMostOnce);
+    const outcome = await runAttempt(this.#job, lock, running, started, mayHandOver);
     this.#turns.onAttemptEnded(outcome.ended);
     return outcome;
   }

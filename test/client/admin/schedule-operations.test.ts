@@ -299,3 +299,19 @@ scenario(
     );
   },
 );
+
+timed('a manual run that shuts down each process fails after three repetitions', async (t, c, job, admin) => {
+  for (let count = 0; count < 6; count += 1) {
+    const kv = await c.client();
+    void job.start(kv, { cron: '0 12 * * *' }, async ({ signal }) => {
+      void kv.close({ timeoutMs: 1000 });
+      await once(signal, 'abort');
+    });
+  }
+  await c.advance(1000);
+  await admin.runSchedule(NAME);
+  await c.advance(HOUR);
+  t.is(job.runs.length, 4);
+  t.like(await infoOf(admin), { manual: { attempt: 4, result: 'failed' } });
+  t.regex(job.warnings.join(), /failed in attempt 4/);
+});

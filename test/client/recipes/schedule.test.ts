@@ -344,3 +344,35 @@ timed('the schedules of a cleared namespace do not use up the limit of a listing
   await kv.namespace('a/').clear();
   t.like(await kv.admin().schedules({ limit: 1 }), { schedules: [{ name: '{app}/job' }], truncated: false });
 });
+
+for (const ending of ['returns', 'never ends'])
+  timed(
+    `a run that shuts down its process and ${ending} has three free interruptions in each occurrence`,
+    async (t, c, job) => {
+      const startProcess = async (): Promise<void> => {
+        const kv = await c.client();
+        void job.start(kv, { ...HOURLY, attempts: 2 }, async (run) => {
+          void kv.close({ timeoutMs: 1000 }).then(startProcess);
+          await (ending === 'returns' ? once(run.signal, 'abort') : hang());
+        });
+      };
+      await startProcess();
+      for (let minutes = 0; minutes < 140; minutes += 1) await c.advance(MINUTE);
+      t.deepEqual(hoursOf(job), [1, 1, 1, 1, 1, 2, 2, 2, 2, 2]);
+      t.like((await (await c.client()).admin().schedules()).schedules, [{ failed: true, last: { attempt: 5 } }]);
+    },
+  );
+
+timed('failed attempts do not use up the free interruptions of an occurrence', async (t, c, job) => {
+  for (let count = 0; count < 4; count += 1) {
+    const kv = await c.client();
+    void job.start(kv, HOURLY, async ({ attempt, signal }) => {
+      if (attempt <= 2) throw new Error('broken');
+      if (attempt > 5) return;
+      void kv.close({ timeoutMs: 1000 });
+      await once(signal, 'abort');
+    });
+  }
+  await c.advance(HOUR);
+  t.like((await (await c.client()).admin().schedules()).schedules, [{ last: { attempt: 6, result: 'succeeded' } }]);
+});
