@@ -38,8 +38,9 @@ export class ControlReader implements Disposable, Polled {
     onAbort(signal, () => this.#wake());
   }
 
-  get hasWatch(): boolean {
-    return this.#watching !== null;
+  /** True if the client has no watch left for this key. */
+  get isPolled(): boolean {
+    return this.#watching === null && ControlPolling.of(this.#view.dispatcher).spareWatches === 0;
   }
 
   /** Returns true if `value` may be outdated. Only changes after this call end the next sleep. */

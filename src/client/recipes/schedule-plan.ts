@@ -138,6 +138,18 @@ export function failed(
   return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
 }
 
+/** @internal Returns a state whose retry waits for `delayMs`, or for half of the time in which it can still start. */
+export function postponeRetry(
+  state: Started,
+  nowMs: number,
+  delayMs: number,
+  policy: Policy = DEFAULT_POLICY,
+): Started {
+  if (state.retryAtMs === null) return state;
+  const leftMs = Math.min(state.nextAtMs ?? Infinity, state.last.scheduledAtMs + policy.maxLateMs) - nowMs;
+  return { ...state, retryAtMs: Math.max(state.retryAtMs, nowMs + Math.floor(Math.min(delayMs, leftMs / 2))) };
+}
+
 /**
  * @internal Returns true if a shutdown may interrupt the running attempt without using it up. Each such interruption
  * adds a retry, so the state needs no counter.

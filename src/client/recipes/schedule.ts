@@ -2,9 +2,8 @@
  * Implements `schedule`. Each process sleeps until something is due, waits for its turn, and then tries the lock on the
  * name without queueing. Every write of a key is conditional on the revision that it was derived from.
  */
-import { smallestOf } from '../../base/arrays.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { Backoff, instantAt } from '../../waiting.ts';
+import { Backoff, type BackoffPolicy, instantAt } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { RunningCall } from '../drain.ts';
@@ -20,13 +19,13 @@ import { ControlReader } from './schedule-control.ts';
 import { parsePolicy, pickLockOptions, type ScheduleOptions } from './schedule-options.ts';
 import {
   type Caller,
-  DEFAULT_POLICY,
   decide,
   FREE_INTERRUPTIONS,
   failed,
   hasFreeInterruption,
   observe,
   type Policy,
+  postponeRetry,
   SKEW_MS_MAX,
   type Started,
   type Step,
@@ -51,8 +50,8 @@ import type { StateView } from './state-view.ts';
 export type { FailedRun, ScheduledRun, ScheduleOptions } from './schedule-options.ts';
 
 const MINUTE_MS = 60_000;
-/** The shortest interval at which a process checks an attempt of another one. */
-const POLL_MS_MIN = 250;
+/** The intervals at which a process checks an attempt of another one. Each is at most three times the previous one. */
+const POLLS: BackoffPolicy = { baseMs: 250, capMs: 10_000, growsFirstDelay: true };
 const SILENT_TRIES_MAX = 12;
 /** The age at which a request for a manual run expires, so that a forgotten one does not run at a later deployment. */
 const REQUEST_AGE_MS_MAX = 24 * 60 * MINUTE_MS;
@@ -138,24 +137,18 @@ class Scheduler {
 
   async run(): Promise<never> {
     const { call } = this.#job;
-    const polls = new Backoff({ baseMs: POLL_MS_MIN, capMs: 10_000, growsFirstDelay: true }, this.#ports.random);
+    const polls = new Backoff(POLLS, this.#ports.random);
     using control = this.#control;
     for (let wasBusy = false; ;) {
       const next: Next = await call.retry(() => this.#step(wasBusy), Infinity, this.#isTemporary);
       call.lastOutage = undefined; // An idle schedule must not retain an error with its stack.
       wasBusy = next === 'busy';
       if (next !== 'continue') this.#turns.end();
-      if (!wasBusy || !(await control.sleep(Math.min(polls.next(), this.#pollMsMax)))) polls.reset();
+      if (!wasBusy || !(await control.sleep(polls.next()))) polls.reset();
       // The turn precedes the next read, so that most processes need only that one request.
       if (typeof next === 'object' && (await control.sleepUntil(next.untilMs)))
         await this.#awaitTurn(this.#decide(next.state));
     }
-  }
-
-  /** Without a watch, only the poll of a running attempt shows its failure, which must be known before the retry. */
-  get #pollMsMax(): number {
-    const { retryDelaysMs } = this.#caller.policy ?? DEFAULT_POLICY;
-    return this.#control.hasWatch ? Infinity : smallestOf(retryDelaysMs) + POLL_MS_MIN;
   }
 
   readonly #isTemporary = (error: unknown): boolean => {
@@ -187,7 +180,7 @@ class Scheduler {
     if (this.#tries.count > SILENT_TRIES_MAX && !isRunning)
       this.#warn(new KeyvalError('KV_LOCK_BUSY', 'it cannot start; check that nothing else uses its lock or its keys'));
     try {
-      return (await this.#tryWithLock(state, revision)) ? 'continue' : 'busy';
+      return (await this.#tryWithLock(state, revision, isRunning)) ? 'continue' : 'busy';
     } finally {
       this.isRunning = false;
       if (this.#job.core.drain.phase !== 'open') call.close();
@@ -206,17 +199,18 @@ class Scheduler {
   }
 
   /** Performs the next step under the lock. Returns false if the lock is busy. */
-  async #tryWithLock(state: ScheduleState | null, revision: bigint): Promise<boolean> {
+  async #tryWithLock(state: ScheduleState | null, revision: bigint, isProbablyBusy: boolean): Promise<boolean> {
     const { core, name, options, call } = this.#job;
     const { signal } = call;
     // A pause rewrites the state after the control key, so either this read sees it or the write of the state fails.
-    const reading = this.#control.read();
-    reading.catch(() => undefined);
+    const reading = isProbablyBusy ? null : this.#control.read();
+    reading?.catch(() => undefined);
     await using lock = await core
       .lock(name, { ...pickLockOptions(options), waitMs: 0, fetch: false, signal })
       .catch((error: KeyvalError) => (error.code === 'KV_LOCK_BUSY' ? null : Promise.reject(error)));
     await reading;
     if (lock === null) return false;
+    if (reading === null) await this.#control.read();
     // Time has passed. If the state has changed too, the write fails and the step is repeated.
     const step = this.#decide(state);
     if (step.kind === 'sleep' || ((step.kind === 'run' || step.kind === 'manual') && !this.#turns.hasTurn)) return true;
@@ -316,8 +310,12 @@ class Scheduler {
     const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, isFree, state.nextAtMs).finally(unlisten);
     let result: Started = { ...state, last: ended };
     if (isHandedOver) result = { ...result, retries: state.retries + 1, retryAtMs: this.#nowMs };
-    else if (ended.error !== null)
+    else if (ended.error !== null) {
       result = failed(state, ended.error, ended.durationMs, this.#nowMs, this.#caller.policy);
+      // Without a watch, the others learn of the failure at their next poll. An earlier retry would stay in this process.
+      const pollMs = Math.min(POLLS.capMs, 3 * (ended.durationMs ?? 0));
+      if (this.#control.isPolled) result = postponeRetry(result, this.#nowMs, pollMs, this.#caller.policy);
+    }
     if (failure !== null) reportAttempt(this.#job, failure.error, ended, isFinalFailure(result));
     await this.#record({ ...entry, ...ended }, () => this.#records.endAttempt(result));
     // The others poll a running attempt slowly, so they could miss the next occurrence after this process has left.

@@ -310,3 +310,32 @@ scenario(
     t.deepEqual([completed.size, [...failed].some((id) => id >= 50)], [120, true]);
   },
 );
+
+test.serial('the requests of a standby for 100 running schedules do not depend on their retry delays', async (t) => {
+  const counts: number[] = [];
+  for (const delayMs of [500, 60_000]) {
+    await using c = await testCluster({ now: Date.UTC(2026) - 1000, callbackWaitMs: 0 });
+    useRealSleeps(c);
+    const start = async () => {
+      const kv = await c.client();
+      for (let id = 0; id < 100; id += 1)
+        kv.schedule(`job/${id}`, { cron: '@daily', retryDelaysMs: [delayMs] }, () => new Promise(() => {})).catch(
+          () => {},
+        );
+      await c.advance(5000);
+      return kv;
+    };
+    await start();
+    const { dispatcher } = await start();
+    const submit = dispatcher.submit.bind(dispatcher);
+    let requests = 0;
+    dispatcher.submit = (operation) => {
+      requests += 1;
+      return submit(operation);
+    };
+    await c.advance(30_000);
+    counts.push(requests);
+  }
+  const [short = 0, long = 0] = counts;
+  t.true(long > 0 && short < 1.3 * long, `${counts}`);
+});
