@@ -27,6 +27,8 @@ export interface Caller {
   readonly startMs: number;
   /** The latest watermark that the call has seen. It stands in for a state that is lost. */
   readonly seenMs: number;
+  /** The time at which the caller's own time zone rules put that occurrence. Each Node.js has its own rules. */
+  readonly ownSeenMs?: number;
   /**
    * True once the call has seen its own spec in the state. It publishes the spec only once, so that processes which
    * disagree do not overwrite each other forever.
@@ -53,6 +55,8 @@ export const DEFAULT_POLICY: Policy = { attempts: 3, retryDelaysMs: [10_000, 60_
 export const SKEW_MS_MAX = 3_600_000;
 /** How far in the future a watermark may be for processes to wait for it. They dispute a later one. */
 const WAIT_MS_MAX = 86_400_000;
+/** An upper bound for the difference between two versions of a zone's rules. */
+const SHIFT_MS_MAX = 3 * 3_600_000;
 /** How many interruptions of an occurrence or a manual run do not count as attempts. A job may cause its own shutdown. */
 export const FREE_INTERRUPTIONS = 3;
 const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, disputedAtMs: null };
@@ -66,8 +70,21 @@ export function observe(caller: Caller, state: ScheduleState | null, nowMs: numb
     ...(last?.result === 'failed' && !isSameAttempt(last, caller.failure) && { failure: { ...last, seenAtMs: nowMs } }),
     startMs: Math.min(caller.startMs, nowMs),
     seenMs: Math.max(ifPlausible(caller.seenMs), ifPlausible(state?.last?.scheduledAtMs)),
+    ownSeenMs: Math.max(ifPlausible(caller.ownSeenMs), ifPlausible(translateWatermark(caller.times, state))),
     isPublished: caller.isPublished || state?.spec === caller.times.spec,
   };
+}
+
+/** Returns the instant that has the same local time under the rules of `times` as the state's last occurrence had. */
+function translateWatermark({ spec, zone, next }: Times, state: ScheduleState | null): number {
+  if (zone === undefined || !state?.last) return 0;
+  const { scheduledAtMs } = state.last;
+  if (state.zone !== undefined)
+    return state.zone.name === zone.name ? zone.toInstant(scheduledAtMs + state.zone.offsetMs) : 0;
+  // Without an offset, an occurrence that the writer did not expect is the nearer of the two that it has stored.
+  if (state.spec !== spec || state.sinceMs !== scheduledAtMs) return 0;
+  const ownMs = next(scheduledAtMs);
+  return ownMs - scheduledAtMs < Math.min(SHIFT_MS_MAX, (state.nextAtMs ?? Infinity) - ownMs) ? ownMs : 0;
 }
 
 /** @internal Returns the next step of a caller that has observed `state`, including what an operator has requested. */
@@ -203,9 +220,11 @@ function dispute(caller: Caller, state: ScheduleState, nowMs: number): Plan {
 }
 
 function start(caller: Caller, scheduledAtMs: number): Started {
-  const { atMostOnce, policy = DEFAULT_POLICY } = caller;
+  const { times, atMostOnce, policy = DEFAULT_POLICY } = caller;
   const retries = atMostOnce ? 0 : policy.attempts - 1;
-  return { ...NO_RUN, ...specSince(caller, scheduledAtMs), atMostOnce, retries, last: running(scheduledAtMs, 1) };
+  const zone = times.zone && { name: times.zone.name, offsetMs: times.zone.toLocal(scheduledAtMs) - scheduledAtMs };
+  const last = running(scheduledAtMs, 1);
+  return { ...NO_RUN, ...specSince(caller, scheduledAtMs), ...(zone && { zone }), atMostOnce, retries, last };
 }
 
 function running(scheduledAtMs: number, attempt: number): ScheduleAttempt {
@@ -213,7 +232,10 @@ function running(scheduledAtMs: number, attempt: number): ScheduleAttempt {
 }
 
 /** Describes the caller's occurrences after `timeMs` and after the watermark. */
-function specSince({ times, seenMs }: Caller, timeMs: number): { spec: string; sinceMs: number; nextAtMs: number } {
-  const sinceMs = Math.max(timeMs, seenMs);
+function specSince(
+  { times, seenMs, ownSeenMs = 0 }: Caller,
+  timeMs: number,
+): { spec: string; sinceMs: number; nextAtMs: number } {
+  const sinceMs = Math.max(timeMs, seenMs, ownSeenMs);
   return { spec: times.spec, sinceMs, nextAtMs: times.next(sinceMs) };
 }

@@ -27,6 +27,8 @@ export interface ScheduleState {
   /** The next occurrence of `spec`. */
   readonly nextAtMs: number | null;
   readonly last: ScheduleAttempt | null;
+  /** For fixed times of day, the zone's offset at `last` by the rules of the process that started it. */
+  readonly zone?: { readonly name: string; readonly offsetMs: number };
   /** Whether `last` started with `atMostOnce`. It then has a retry only if no callback was called. */
   readonly atMostOnce: boolean;
   /** How many more attempts the occurrence of `last` may have. */
@@ -83,6 +85,7 @@ export const HISTORY_BYTES_MAX = 65_536;
 const RESULTS: readonly string[] = ['running', 'succeeded', 'failed'];
 /** How late a run may be before it counts as overdue. */
 export const OVERDUE_MS = 60_000;
+const OFFSET_MS_MAX = 86_400_000;
 const STATE_LENGTH_MAX = 8192;
 /** The latest valid time, which is the start of the year 9000. */
 const TIME_MS_MAX = 221_845_392_000_000;
@@ -137,7 +140,9 @@ export function parseState(value: string | null | undefined): ScheduleState | nu
   return parse(
     value,
     STATE_LENGTH_MAX,
-    ({ spec, sinceMs, nextAtMs, last, retries, retryAtMs, disputedAtMs }: ScheduleState) => {
+    ({ spec, sinceMs, nextAtMs, last, retries, retryAtMs, disputedAtMs, zone }: ScheduleState) => {
+      if (zone !== undefined && !(Number.isInteger(zone.offsetMs) && Math.abs(zone.offsetMs) <= OFFSET_MS_MAX))
+        return false;
       const hasTimes = [sinceMs, retries].every(isInRange) && [nextAtMs, retryAtMs, disputedAtMs].every(isTimeOrNull);
       return typeof spec === 'string' && hasTimes && (last === null ? retryAtMs === null : isAttempt(last));
     },

@@ -13,6 +13,8 @@ export interface Times {
   readonly spec: string;
   /** Explains how other schedulers read the expression, if they read it differently. */
   readonly warning?: string;
+  /** The time zone of fixed times of day. Intervals and UTC have none, because no rules can shift them. */
+  readonly zone?: TimeZone;
   /** Returns the first occurrence after `afterMs`, or Infinity if there is none. */
   next(afterMs: number): number;
 }
@@ -59,7 +61,12 @@ export function parseTimes(
       return isInterval ? zone.nextMatch(nextLocal, afterMs) : zone.nextFixedTime(nextLocal, afterMs);
     };
     if (next(nowMs) === Infinity) throw new Error('it matches no future date');
-    return { spec: `${fields} ${timeZone}`, next, ...(warning !== null && { warning }) };
+    return {
+      spec: `${fields} ${timeZone}`,
+      next,
+      ...(zone && !isInterval && { zone }),
+      ...(warning !== null && { warning }),
+    };
   } catch (error) {
     throw usage(
       `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message.replace('CronPattern: ', '')}`,

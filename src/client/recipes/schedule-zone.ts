@@ -21,8 +21,10 @@ const GAPS_MAX = 40;
 export class TimeZone {
   /** Returns the transition near a day. It is cached, because reading an offset costs more than evaluating cron. */
   readonly #transitionOfDay: (day: number) => Transition;
+  readonly name: string;
 
   constructor(name: string) {
+    this.name = name;
     this.#transitionOfDay = memoize(CACHED_DAYS_MAX, (day: number) => readTransition(name, day));
   }
 
@@ -31,13 +33,18 @@ export class TimeZone {
    * is therefore due at the end of the gap, and a repeated time only once.
    */
   nextFixedTime(nextLocal: NextLocal, afterMs: number): number {
-    const near = this.#findTransition(afterMs);
-    const reachedMs =
-      afterMs < near.atMs
-        ? afterMs + near.oldOffsetMs
-        : Math.max(afterMs + near.newOffsetMs, near.atMs - 1 + near.oldOffsetMs);
-    const localMs = nextLocal(reachedMs);
-    if (localMs === Infinity) return Infinity;
+    const localMs = nextLocal(this.toLocal(afterMs));
+    return localMs === Infinity ? Infinity : this.toInstant(localMs);
+  }
+
+  /** Returns the latest local time that the clock has shown up to `timeMs`. */
+  toLocal(timeMs: number): number {
+    const { atMs, oldOffsetMs, newOffsetMs } = this.#findTransition(timeMs);
+    return timeMs < atMs ? timeMs + oldOffsetMs : Math.max(timeMs + newOffsetMs, atMs - 1 + oldOffsetMs);
+  }
+
+  /** Returns the first instant at which the clock reaches or passes `localMs`. */
+  toInstant(localMs: number): number {
     const { atMs, oldOffsetMs, newOffsetMs } = this.#findTransition(localMs);
     return localMs - oldOffsetMs < atMs ? localMs - oldOffsetMs : Math.max(localMs - newOffsetMs, atMs);
   }

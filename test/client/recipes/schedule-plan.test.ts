@@ -4,6 +4,7 @@ import test from 'ava';
 import { type Caller, failed, observe, plan } from '../../../src/client/recipes/schedule-plan.ts';
 import { parseState, type ScheduleState } from '../../../src/client/recipes/schedule-state.ts';
 import { parseTimes } from '../../../src/client/recipes/schedule-times.ts';
+import type { TimeZone } from '../../../src/client/recipes/schedule-zone.ts';
 import fc from '../../helpers/fast-check.ts';
 
 const MINUTE = 60_000;
@@ -116,4 +117,61 @@ test('a repeated time that version 0.3.0 has stored as the next occurrence does 
   const caller = { times, atMostOnce: false, startMs: sinceMs, seenMs: sinceMs, isPublished: true };
   const state = { ...(plan(caller, null, sinceMs) as ScheduleState), nextAtMs: sinceMs + HOUR };
   t.like(plan(caller, state, nowMs), { nextAtMs: Date.parse('2030-10-27T13:30Z') });
+});
+
+/** Returns a process's times in a zone whose rules put it `hours` behind UTC. */
+function timesUnderRules(cron: string, hours: number) {
+  const times = parseTimes('test', { cron, timeZone: `Etc/GMT+${hours}` }, 0);
+  const zone = times.zone as TimeZone;
+  const [toLocal, toInstant] = [zone.toLocal.bind(zone), zone.toInstant.bind(zone)];
+  return { ...times, spec: `${cron} Test/Zone`, zone: { name: 'Test/Zone', toLocal, toInstant } as TimeZone };
+}
+
+/** Returns the local times of the runs in four days. `pickHours` names the rules of the live processes in each hour. */
+function localRuns(cron: string, pickHours: (hour: number) => number[], storesOffset = true): string[] {
+  const runs: string[] = [];
+  let state: ScheduleState | null = null;
+  for (let hour = 0; hour < 96; hour += 1)
+    for (const hours of pickHours(hour)) {
+      const nowMs = Date.UTC(2027) + hour * HOUR;
+      const caller = { times: timesUnderRules(cron, hours), atMostOnce: false, startMs: nowMs, seenMs: 0 };
+      const next = plan(observe({ ...caller, isPublished: false }, state, nowMs), state, nowMs);
+      if (typeof next === 'number') continue;
+      if (next.last?.result === 'running') runs.push(new Date(next.last.scheduledAtMs - hours * HOUR).toISOString());
+      const last = next.last && { ...next.last, result: 'succeeded' };
+      state = parseState(JSON.stringify({ ...next, last, ...(!storesOffset && { zone: undefined }) }));
+    }
+  return runs;
+}
+
+test('processes with different time zone rules run each local time once, whichever of them are alive', (t) => {
+  const alive = fc.array(fc.shuffledSubarray([7, 8], { minLength: 1 }), { minLength: 96, maxLength: 96 });
+  fc.assert(
+    fc.property(alive, fc.constantFrom('0 2 * * *', '0 2,14 * * *', '0 2,3 * * *', '0 9-12 * * *'), (hours, cron) => {
+      const runs = localRuns(cron, (hour) => hours[hour] as number[]);
+      assert.deepEqual(runs, [...new Set(runs)].sort());
+      // Under the two rules, consecutive hours are the same instant, for which one run counts.
+      if (/^0 2(,14)? /.test(cron))
+        assert.deepEqual(
+          runs,
+          localRuns(cron, () => [8]),
+        );
+    }),
+    { numRuns: 40 },
+  );
+  t.is(localRuns('0 9-12 * * *', () => [8, 7]).length, 16);
+});
+
+test('a stored occurrence without an offset is not repeated after a deployment that changes the rules', (t) => {
+  for (const [before, after] of [
+    [7, 8],
+    [8, 7],
+  ] as const)
+    for (let deployedAt = 24; deployedAt < 48; deployedAt += 1) {
+      const runs = localRuns('0 2 * * *', (hour) => [hour < deployedAt ? before : after], false);
+      t.deepEqual(
+        runs,
+        localRuns('0 2 * * *', () => [8]),
+      );
+    }
 });
