@@ -10,6 +10,7 @@ import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
 import type { RateLimiter } from '../bulk/rate-limiter.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { checkBackup, type RestoreJob, rejectWrongClock, wantedRows } from './restore-run.ts';
+import { jobRecordOf } from './restored-jobs.ts';
 
 export interface Difference {
   readonly key: Uint8Array;
@@ -76,6 +77,11 @@ export class Comparison {
       const ttlMs = expiry.keepsExpired ? 0 : expiry.remainingMs(row);
       if (ttlMs === null) {
         this.counts.expired += 1;
+        continue;
+      }
+      // A restore writes its own time instead of this one.
+      if (jobRecordOf(row)?.state === 'scheduleRestore') {
+        this.counts.same += 1;
         continue;
       }
       const expiresAtMs = ttlMs === 0 ? Number.POSITIVE_INFINITY : systemClock.monotonicMs() + ttlMs;

@@ -7,6 +7,7 @@ import { hash } from 'node:crypto';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import type { RowBatch } from '../../bulk/row-batches.ts';
+import type { StateKey } from '../../client/input/recipe-names.ts';
 import type { BackupRows } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -17,6 +18,7 @@ import { BatchSender, forEachRow, type Row, type RowTask } from '../bulk/row-wri
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
+import { jobRecordOf, RestoredJobs } from './restored-jobs.ts';
 import type { RowExpiry } from './row-expiry.ts';
 
 export interface RestorerOptions extends LoaderOptions {
@@ -35,6 +37,8 @@ interface Batch extends RowBatch {
   readonly reducesTtls: boolean;
   /** True if the keys have expired, but are restored because of `--keep-expired`. */
   readonly isKeptExpired: boolean;
+  /** True for the records of jobs, which are restored one by one. */
+  readonly isOfJobs?: boolean;
 }
 
 const BATCH_ROWS_MAX = 512;
@@ -46,6 +50,7 @@ const NAMED_MAX = 100;
 
 export class Restorer {
   readonly counts: RestoreCounts = { restored: 0, same: 0, different: 0, expired: 0, keptExpired: 0 };
+  readonly jobs: RestoredJobs;
   readonly #client: BytesClient;
   readonly #options: RestorerOptions;
   readonly #batches: BatchSender;
@@ -58,6 +63,7 @@ export class Restorer {
   constructor(client: BytesClient, options: RestorerOptions) {
     this.#client = client;
     this.#options = options;
+    this.jobs = new RestoredJobs(client);
     this.#batches = new BatchSender(client, PutMode.ifAbsent);
   }
 
@@ -93,15 +99,17 @@ export class Restorer {
     const rowsMax = Math.min(BATCH_ROWS_MAX, rateLimiter.batchSize);
     const live = this.#batches.createBatcher(rowsMax, bytes.length);
     const expired = this.#batches.createBatcher(rowsMax, 0);
+    const jobs = this.#batches.createBatcher(rowsMax, 0);
     const mayKeep = hasTtls && expiry.keepsExpired;
     for (const row = new WireRowReader(bytes); row.next();) {
-      const batcher = mayKeep && expiry.remainingMs(row) === null ? expired : live;
+      const batcher = jobRecordOf(row) !== null ? jobs : mayKeep && expiry.remainingMs(row) === null ? expired : live;
       batcher.add(row, hashSlot(bytes, row.keyStart, row.keyEnd), 0);
     }
     const reducesTtls = hasTtls && !expiry.keepsExpired;
     return [
       ...live.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: false })),
       ...expired.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: true })),
+      ...jobs.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: false, isOfJobs: true })),
     ];
   }
 
@@ -123,7 +131,7 @@ export class Restorer {
   async #write(batch: Batch): Promise<void> {
     const attempts = new Attempts(this.#options);
     const different =
-      batch.lines.length === 1
+      batch.lines.length === 1 || batch.isOfJobs
         ? null
         : await attempts.run('restoring keys', ({ timeoutMs }) => this.#attempt(batch, timeoutMs));
     if (different === null) await this.#restoreEach(batch.rows);
@@ -165,7 +173,8 @@ export class Restorer {
   /** Restores the rows with one request each, and counts their outcomes. */
   #restoreEach(rows: Uint8Array): Promise<void> {
     return this.#forEach(rows, async (row, { timeoutMs }) => {
-      const outcome = await this.#restoreRow(row, timeoutMs);
+      const job = jobRecordOf({ bytes: row.key, keyStart: 0, keyEnd: row.key.length });
+      const outcome = await (job === null ? this.#restoreRow(row, timeoutMs) : this.#restoreJob(job, row, timeoutMs));
       this.counts[outcome] += 1;
       if (outcome === 'different') this.#report(row.key);
     });
@@ -183,6 +192,15 @@ export class Restorer {
 
   #forEach(rows: Uint8Array, attempt: RowTask['attempt']): Promise<void> {
     return forEachRow(rows, this.#options, { concurrency: BATCH_ROWS_MAX, describe: () => 'restoring keys', attempt });
+  }
+
+  async #restoreJob(job: StateKey, row: Row, timeoutMs: number): Promise<Outcome> {
+    const isMarked = job.state !== 'period' && (await this.jobs.mark(job.name, timeoutMs));
+    // The time of this restore takes the place of an earlier one in the backup.
+    if (job.state === 'scheduleRestore') return isMarked ? 'restored' : 'same';
+    const outcome = await this.#restoreRow(row, timeoutMs);
+    if (outcome === 'restored') this.jobs.onRestored(job);
+    return outcome;
   }
 
   async #restoreRow(row: Row, timeoutMs: number): Promise<Outcome> {

@@ -168,7 +168,9 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const { expiry } = job;
   const options = { ...limits, note: (line: string) => progress.note(`keyval: ${line}`) };
   const restorer = new Restorer(client, { ...options, expiry });
-  const contents = await restoreBackup(client, options, restorer, job);
+  const contents = await restoreBackup(client, options, restorer, job).finally(() => {
+    for (const line of restorer.jobs.describe()) options.note(line);
+  });
   const { restored, same, different, expired, keptExpired } = restorer.counts;
   const matching = restored + same + different + expired;
   const skipped = contents.keys - matching;
@@ -180,7 +182,8 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   if (keptExpired > 0) parts.push(`${countText(keptExpired)} kept despite having expired`);
   if (skipped > 0) parts.push(`${countText(skipped)} excluded by --prefix`);
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
-  const document = { restored, same, different, expired, keptExpired, skipped, seconds };
+  const [schedules, oncePerJobs] = [[...restorer.jobs.schedules].sort(), [...restorer.jobs.oncePerJobs].sort()];
+  const document = { restored, same, different, expired, keptExpired, skipped, seconds, schedules, oncePerJobs };
   return { contents, matching, document, text: parts.join(', '), exitCode };
 }
 

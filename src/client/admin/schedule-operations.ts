@@ -126,11 +126,15 @@ export class ScheduleOperations {
       throw this.#conflictError(
         `has already succeeded for ${time}; omit the occurrence to run it for the current time`,
       );
-    if (isKnown) return;
-    if (!hasOccurrence(spec, timeMs))
+    if (!isKnown && !hasOccurrence(spec, timeMs))
       throw usage(
         `the schedule ${formatKey(this.#name)} has no occurrence at ${time}; take the time from its history, which is in UTC`,
       );
+    if (!force && timeMs <= (await this.#records.readRestoreTime()))
+      throw this.#conflictError(
+        `was restored from a backup, and may have succeeded for ${time} after that was made; to run it anyway, use the option force`,
+      );
+    if (isKnown) return;
     const isMissed = timeMs >= (nextAtMs ?? Infinity);
     if (!isMissed && !isSkipped && !force)
       throw this.#conflictError(
@@ -148,10 +152,10 @@ export class ScheduleOperations {
   }
 
   async remove(): Promise<boolean> {
-    const { index, state, history, control } = scheduleKeys(this.#name);
+    const { index, state, history, control, restore } = scheduleKeys(this.#name);
     this.#announce('remove-schedule');
     let hasExisted = false;
-    for (const key of [index, state, history, control])
+    for (const key of [index, state, history, control, restore])
       if (await this.#view.delete(key, this.#request)) hasExisted = true;
     return hasExisted;
   }

@@ -104,7 +104,8 @@ type StateName =
   | 'period'
   | 'schedule'
   | 'scheduleControl'
-  | 'scheduleHistory';
+  | 'scheduleHistory'
+  | 'scheduleRestore';
 
 /** Every key that a recipe writes under its name without the caller's codec. */
 const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
@@ -122,6 +123,7 @@ const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
   // These keys end like a state key, but no schedule's name leads to such a state key.
   scheduleControl: { kind: 'schedule', label: SCHEDULE_LABELS.control, id: EMPTY, value: /^\{"pausedAtMs":/ },
   scheduleHistory: { kind: 'schedule', label: 'schedule{history}/state', id: EMPTY, value: /^\{"runs":\[/ },
+  scheduleRestore: { kind: 'schedule', label: 'schedule{restore}/state', id: EMPTY, value: INTEGER },
 };
 
 function startsWithHash(value: Buffer, part: string): boolean {
@@ -181,17 +183,35 @@ function recordFormOf(key: string, keyBytes: Uint8Array): RecordForm | null {
   if (!key.endsWith(KEEP_SUFFIX)) return null;
   if (isRecordName(keyBytes)) return { folder: HISTORY_PREFIX, value: null };
   if (key.startsWith(SCHEDULE_INDEX_PREFIX)) return { folder: SCHEDULE_INDEX_PREFIX, value: EMPTY };
+  const found = parseStateKey(key);
+  if (found === null) return null;
+  const { kind, value } = STATE_FORMS[found.state];
+  const accepts = typeof value === 'function' ? (bytes: Buffer) => value(bytes, found.part) : value;
+  return { folder: `${found.name}/${kind}`, value: accepts };
+}
+
+/** The arguments of `stateKey` that lead to a key, and what follows `statePrefix` in it. */
+export interface StateKey {
+  readonly name: string;
+  readonly state: StateName;
+  readonly part: string;
+}
+
+const STATE_ENTRIES = Object.entries(STATE_FORMS) as readonly [StateName, StateForm][];
+
+/** Returns the recipe that a full key belongs to, or null if `stateKey` returns no such key. */
+export function parseStateKey(key: string): StateKey | null {
+  if (!key.endsWith(KEEP_SUFFIX)) return null;
   const path = key.slice(0, -KEEP_SUFFIX.length);
   const segmentAt = path.lastIndexOf('/') + 1;
-  for (const { kind, label, id, value } of Object.values(STATE_FORMS)) {
+  for (const [state, { kind, label, id }] of STATE_ENTRIES) {
     const partAt = segmentAt - (label.lastIndexOf('/') + 1);
     if (!path.startsWith(label, partAt) || !id.test(path.slice(partAt + label.length))) continue;
     const prefix = path.slice(0, partAt);
     // A prefix that ends with a tag contains the name twice.
     const name = prefix.slice(0, prefix.endsWith('}/') ? (partAt - `/${kind}{}/`.length) / 2 : -`/${kind}/`.length);
-    if (statePrefix(name, kind) !== prefix || nameProblem(name) !== null) continue;
-    const accepts = typeof value === 'function' ? (bytes: Buffer) => value(bytes, key.slice(partAt)) : value;
-    return { folder: `${name}/${kind}`, value: accepts };
+    if (statePrefix(name, kind) === prefix && nameProblem(name) === null)
+      return { name, state, part: key.slice(partAt) };
   }
   return null;
 }

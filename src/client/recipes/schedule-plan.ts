@@ -5,6 +5,7 @@ import {
   isSameAttempt,
   type ManualRun,
   OVERDUE_MS,
+  RESTORED_TEXT,
   type ScheduleAttempt,
   type ScheduleState,
 } from './schedule-state.ts';
@@ -25,6 +26,8 @@ export interface Caller {
   /** The latest failed attempt, and the time on this caller's clock at which it first saw the failure. */
   readonly failure?: ScheduleAttempt & { readonly seenAtMs: number };
   readonly startMs: number;
+  /** The time of a restore. Only a caller with `atMostOnce` reads it, and skips what may have run before then. */
+  readonly restoredAtMs?: number;
   /** The latest watermark that the call has seen. It stands in for a state that is lost. */
   readonly seenMs: number;
   /** The time at which the caller's own time zone rules put that occurrence. Each Node.js has its own rules. */
@@ -45,7 +48,7 @@ type Plan = number | ScheduleState;
 export type Step =
   | { readonly kind: 'sleep'; readonly untilMs: number }
   | { readonly kind: 'write'; readonly state: ScheduleState }
-  | { readonly kind: 'run' | 'crash' | 'too-late'; readonly state: Started }
+  | { readonly kind: 'run' | 'crash' | 'too-late' | 'restored'; readonly state: Started }
   | { readonly kind: 'manual'; readonly manual: ManualRun }
   | { readonly kind: 'manual-crash'; readonly manual: ManualRun };
 
@@ -104,13 +107,22 @@ export function decide(caller: Caller, state: ScheduleState | null, control: Con
   const started = next as Started;
   const { maxLateMs } = caller.policy ?? DEFAULT_POLICY;
   const lateMs = nowMs - started.last.scheduledAtMs;
-  if (lateMs <= maxLateMs) return { kind: 'run', state: started };
-  const error = `it did not start, because it was ${lateMs} ms late and maxLateMs is ${maxLateMs}`;
+  const isRestored = precedesRestore(caller, started.last.scheduledAtMs, nowMs);
+  if (lateMs <= maxLateMs && !isRestored) return { kind: 'run', state: started };
+  const error = isRestored
+    ? RESTORED_TEXT
+    : `it did not start, because it was ${lateMs} ms late and maxLateMs is ${maxLateMs}`;
   const last =
     started.last.attempt > 1
       ? (state as Started).last
       : ({ ...started.last, attempt: 0, result: 'failed', error } as const);
-  return { kind: 'too-late', state: { ...started, retries: 0, last } };
+  return { kind: isRestored ? 'restored' : 'too-late', state: { ...started, retries: 0, last } };
+}
+
+/** @internal Returns true if a run that was due at `dueMs` may have happened in a cluster whose backup was restored. */
+export function precedesRestore({ restoredAtMs = 0, startMs }: Caller, dueMs: number, nowMs: number): boolean {
+  // A time in the future comes from a wrong clock, and must not stop the schedule until then.
+  return dueMs <= (restoredAtMs > nowMs ? startMs : restoredAtMs);
 }
 
 /** @internal Returns what the times and the retries require next, if no other process holds the lock. */

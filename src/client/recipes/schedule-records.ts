@@ -17,6 +17,7 @@ import {
   type ManualRun,
   parseControl,
   parseHistory,
+  parseRestoreTime,
   parseState,
   type ScheduleAttempt,
   type ScheduleHistoryEntry,
@@ -82,6 +83,11 @@ export class ScheduleRecords {
 
   async readState(): Promise<ScheduleState | null> {
     return parseState((await this.#read(this.keys.state))?.value);
+  }
+
+  /** Returns the time at which `keyval restore` has created the state, or 0. */
+  async readRestoreTime(): Promise<number> {
+    return parseRestoreTime((await this.#read(this.keys.restore))?.value);
   }
 
   changeState(change: (state: ScheduleState | null) => ScheduleState | null): Reading {

@@ -1,6 +1,6 @@
 /**
- * The keys of a schedule: its state, its control key, its history, and an empty index entry through which listings find
- * it without a scan.
+ * The keys of a schedule: its state, its control key, its history, the time of its last restore from a backup, and an
+ * empty index entry through which listings find it without a scan.
  */
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { stateKey } from '../input/recipe-names.ts';
@@ -79,6 +79,7 @@ export interface History {
 
 export const CRASH_TEXT = 'its process crashed or lost the lock';
 export const CRASHED: { readonly result: 'failed'; readonly error: string } = { result: 'failed', error: CRASH_TEXT };
+export const RESTORED_TEXT = 'it was skipped, because it may have run between a backup and its restore';
 export const HISTORY_RUNS_MAX = 20;
 /** The maximum size of a history, which keeps it from being stored as a large value. */
 export const HISTORY_BYTES_MAX = 65_536;
@@ -90,11 +91,14 @@ const STATE_LENGTH_MAX = 8192;
 /** The latest valid time, which is the start of the year 9000. */
 const TIME_MS_MAX = 221_845_392_000_000;
 
-export function scheduleKeys(name: string): Readonly<Record<'state' | 'control' | 'history' | 'index', string>> {
+export function scheduleKeys(
+  name: string,
+): Readonly<Record<'state' | 'control' | 'history' | 'restore' | 'index', string>> {
   return {
     state: stateKey(name, 'schedule'),
     control: stateKey(name, 'scheduleControl'),
     history: stateKey(name, 'scheduleHistory'),
+    restore: stateKey(name, 'scheduleRestore'),
     index: `${SCHEDULE_INDEX_PREFIX}${name}${KEEP_SUFFIX}`,
   };
 }
@@ -157,6 +161,11 @@ export function parseControl(value: string | null | undefined): Control {
     [pausedAtMs, failingAtMs].every(isTimeOrNull) &&
     (manual === null || (isInRange(manual.requestedAtMs) && isAttempt(manual, ['requested', ...RESULTS])));
   return parse(value, STATE_LENGTH_MAX, isValid) ?? NO_CONTROL;
+}
+
+/** @internal Parses the time of a restore. Returns 0 if the value is missing or invalid. */
+export function parseRestoreTime(value: string | null | undefined): number {
+  return parse(value, STATE_LENGTH_MAX, isInRange) ?? 0;
 }
 
 /** @internal Parses the history key. A value that is missing or invalid has no runs. */

@@ -26,6 +26,7 @@ import {
   observe,
   type Policy,
   postponeRetry,
+  precedesRestore,
   SKEW_MS_MAX,
   type Started,
   type Step,
@@ -39,6 +40,7 @@ import {
   type ManualRun,
   OVERDUE_MS,
   parseState,
+  RESTORED_TEXT,
   type ScheduleAttempt,
   type ScheduleHistoryEntry,
   type ScheduleState,
@@ -58,6 +60,10 @@ const REQUEST_AGE_MS_MAX = 24 * 60 * MINUTE_MS;
 /** The time to the next occurrence below which a run starts without waiting for its entry in the history. */
 const HURRY_MS = 1000;
 const RUN_ADVICE = "to run the occurrence anyway, use 'keyval schedules --run NAME --occurrence TIME'";
+
+function restoredError(advice: string): KeyvalError {
+  return new KeyvalError('KV_AMBIGUOUS', `${RESTORED_TEXT}; check your own records; ${advice}`);
+}
 
 /** @internal Runs the occurrences that this process wins, until the call ends. */
 export async function schedule(
@@ -203,14 +209,14 @@ class Scheduler {
     const { core, name, options, call } = this.#job;
     const { signal } = call;
     // A pause rewrites the state after the control key, so either this read sees it or the write of the state fails.
-    const reading = isProbablyBusy ? null : this.#control.read();
+    const reading = isProbablyBusy ? null : this.#readControls();
     reading?.catch(() => undefined);
     await using lock = await core
       .lock(name, { ...pickLockOptions(options), waitMs: 0, fetch: false, signal })
       .catch((error: KeyvalError) => (error.code === 'KV_LOCK_BUSY' ? null : Promise.reject(error)));
     await reading;
     if (lock === null) return false;
-    if (reading === null) await this.#control.read();
+    if (reading === null) await this.#readControls();
     // Time has passed. If the state has changed too, the write fails and the step is repeated.
     const step = this.#decide(state);
     if (step.kind === 'sleep' || ((step.kind === 'run' || step.kind === 'manual') && !this.#turns.hasTurn)) return true;
@@ -222,6 +228,15 @@ class Scheduler {
     else if (step.kind === 'manual-crash') await this.#recordManualCrash(lock, step.manual);
     else await this.#advance(hold, step, state, revision);
     return true;
+  }
+
+  /** Reads the keys through which an operator can prevent a run. */
+  async #readControls(): Promise<void> {
+    const [restoredAtMs] = await Promise.all([
+      this.#caller.atMostOnce ? this.#records.readRestoreTime() : 0,
+      this.#control.read(),
+    ]);
+    this.#caller = { ...this.#caller, restoredAtMs };
   }
 
   /** Writes the state of a step, and then does what that state announces. */
@@ -253,7 +268,11 @@ class Scheduler {
     }
     const lateText = `no attempt may start later than maxLateMs (${this.#job.options.maxLateMs}); ${RUN_ADVICE}`;
     const error =
-      step.kind === 'crash' ? new KeyvalError('KV_LOCK_LOST', CRASH_TEXT) : new KeyvalError('KV_DEADLINE', lateText);
+      step.kind === 'crash'
+        ? new KeyvalError('KV_LOCK_LOST', CRASH_TEXT)
+        : step.kind === 'restored'
+          ? restoredError(`${RUN_ADVICE} with --force`)
+          : new KeyvalError('KV_DEADLINE', lateText);
     reportAttempt(this.#job, error, last, isFinalFailure(step.state));
     await this.#tryWrite(this.#records.addRun(last.attempt === 0 ? this.#describeRun(last, false) : null));
     await this.#wakeOthers(hold.lock);
@@ -269,8 +288,11 @@ class Scheduler {
 
   /** Adds one entry to the history for the occurrences that an overdue or paused schedule has skipped. */
   async #recordSkipped({ nextAtMs, last }: ScheduleState, skippedUntilMs: number): Promise<void> {
-    if (nextAtMs === null || nextAtMs >= skippedUntilMs || nextAtMs + OVERDUE_MS > this.#nowMs) return;
-    const error = `the schedule skipped this occurrence and continued with ${instantAt(skippedUntilMs).toISOString()}`;
+    if (nextAtMs === null || nextAtMs >= skippedUntilMs) return;
+    const isRestored = precedesRestore(this.#caller, nextAtMs, this.#nowMs);
+    if (!isRestored && nextAtMs + OVERDUE_MS > this.#nowMs) return;
+    const cause = isRestored ? `${RESTORED_TEXT}; the schedule` : 'the schedule skipped this occurrence and';
+    const error = `${cause} continued with ${instantAt(skippedUntilMs).toISOString()}`;
     const skipped = { scheduledAtMs: nextAtMs, attempt: 0, result: 'failed', durationMs: null, error } as const;
     await this.#tryWrite(this.#records.addRun({ ...this.#describeRun(skipped, false), skippedUntilMs }, last));
   }
@@ -327,6 +349,8 @@ class Scheduler {
     const { scheduledAtMs } = requested;
     const { count, success, hasRetry } = await this.#records.readAttempts(scheduledAtMs);
     if (success !== null) return this.#control.write({ ...requested, ...success }, hold.lock);
+    if (precedesRestore(this.#caller, requested.requestedAtMs, this.#nowMs))
+      return this.#skipRestored(hold.lock, requested);
     if (this.#nowMs - requested.requestedAtMs > REQUEST_AGE_MS_MAX) {
       const error = 'it did not start within a day of the request; request it again';
       return this.#control.write({ ...requested, result: 'failed', error }, hold.lock);
@@ -339,6 +363,14 @@ class Scheduler {
     if (failure !== null) reportAttempt(this.#job, failure.error, ended, !isHandedOver && !hasRetry);
     await this.#record({ ...entry, ...ended }, () => this.#records.endManualRun(requested, ended, isHandedOver));
     await this.#wakeOthers(hold.lock);
+  }
+
+  async #skipRestored(lock: Lock<unknown>, requested: ManualRun): Promise<void> {
+    const { requestedAtMs, scheduledAtMs } = requested;
+    const skipped = { scheduledAtMs, attempt: 0, result: 'failed', durationMs: null, error: RESTORED_TEXT } as const;
+    await this.#control.write({ requestedAtMs, ...skipped }, lock);
+    reportAttempt(this.#job, restoredError('to run it anyway, request it again'), skipped, true);
+    await this.#tryWrite(this.#records.addRun(this.#describeRun(skipped, true)));
   }
 
   async #recordManualCrash(lock: Lock<unknown>, manual: ManualRun): Promise<void> {

@@ -6,6 +6,8 @@ import { Restorer } from '../../../src/cli/backup/restorer.ts';
 import { RowExpiry } from '../../../src/cli/backup/row-expiry.ts';
 import { RateLimiter } from '../../../src/cli/bulk/rate-limiter.ts';
 import type { BytesClient } from '../../../src/cli/shared/connection.ts';
+import { stateKey } from '../../../src/client/input/recipe-names.ts';
+import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
 import { type RowParts, wireRows } from '../../helpers/bodies.ts';
 import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
@@ -31,7 +33,7 @@ async function restore(client: BytesClient, rows: readonly RowParts[], keepsExpi
   const restorer = new Restorer(client, { ...limits, rateLimiter, expiry, note: (line) => notes.push(line) });
   await restorer.restore({ bytes: wireRows(rows), count: rows.length, hasTtls: rows.some((row) => row.length > 2) });
   await restorer.settle();
-  return { counts: restorer.counts, notes };
+  return { counts: restorer.counts, notes: [...notes, ...restorer.jobs.describe()] };
 }
 
 function numbered(count: number, value: string | Uint8Array, prefix = 'key'): RowParts[] {
@@ -91,6 +93,7 @@ test('a user with write permission but no read permission can restore new keys',
   const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
   await using client = await connect(address, { codec: 'buffer', user: 'ada', password: PASSWORD });
   t.deepEqual((await restore(client, numbered(10, 'v'))).counts, { ...NONE, restored: 10 });
+  t.deepEqual((await restore(client, [[scheduleKeys('key').state, '{}']])).counts, { ...NONE, restored: 1 });
   await t.throwsAsync(restore(client, numbered(10, 'v', 'other')), { code: 'KV_FORBIDDEN', message: /'write'/ });
 });
 
@@ -105,4 +108,27 @@ test('a restore into a node that is out of memory succeeds if all keys already e
   const { counts } = await restore(client, [...numbered(1, value), ['key1', other]], false, 600_000);
   t.deepEqual(counts, { ...NONE, same: 1, different: 1 });
   await t.throwsAsync(restore(client, numbered(200, other, 'new')), { code: 'KV_OUT_OF_MEMORY' });
+});
+
+test('C50: a restore marks and names only the jobs whose records it creates, and replaces an earlier mark', async (t) => {
+  const client = await clientOf(t, { partitions: 4 });
+  const [created, existing] = [scheduleKeys('{shop}/payout'), scheduleKeys('mail')];
+  await client.put(existing.state, Buffer.from('{}'));
+  const rows: RowParts[] = [
+    [created.restore, '5'],
+    [created.state, '{}'],
+    [existing.state, '{}'],
+    [stateKey('digest', 'period', '1000-7'), 'done', AGE_MS + 600_000],
+    [stateKey('expired', 'period', '1000-7'), 'done', AGE_MS],
+    ['photos/state/.keep', ''],
+  ];
+  const startMs = Date.now();
+  const { counts, notes } = await restore(client, rows);
+  t.deepEqual(counts, { ...NONE, restored: 4, same: 1, expired: 1 });
+  t.regex(notes.join('\n'), /^.* 1 schedule, .*: '\{shop\}\/payout'\n.* 1 oncePer job, .*: 'digest'$/);
+  const mark = await client.getEntry(created.restore);
+  t.true(Number(Buffer.from(mark?.value ?? []).toString()) >= startMs);
+  t.is(await client.get(existing.restore), null);
+  t.deepEqual(await restore(client, rows), { counts: { ...NONE, same: 5, expired: 1 }, notes: [] });
+  t.deepEqual(await client.getEntry(created.restore), mark);
 });

@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
 import { fileOf, HEAD, row, saved } from '../../helpers/backups.ts';
 import { readyNode } from '../../helpers/node.ts';
@@ -147,3 +148,15 @@ test.serial('Redis collections retain their elements and TTLs through a backup a
   ]);
   t.deepEqual(await inTurn(target, 'PERSIST h', 'PERSIST s', 'SADD s x z'), [1, 0, 1]);
 });
+
+test.serial(
+  'restore names the restored schedules, and --compare accepts the mark that replaced an earlier one',
+  async (t) => {
+    const { state, restore: mark } = scheduleKeys('{shop}/payout');
+    const file = fileOf([saved(0, [row(mark, '5'), row(state, '{}')])]);
+    const { code, stdout, stderr } = await restore(t, file, '--output', 'json');
+    t.like({ code, ...JSON.parse(stdout) }, { code: 0, restored: 2, schedules: ['{shop}/payout'], oncePerJobs: [] });
+    t.regex(stderr, /restored the records of 1 schedule, .*'\{shop\}\/payout'/);
+    t.is((await restore(t, file, '--compare')).code, 0);
+  },
+);

@@ -315,3 +315,56 @@ timed('a manual run that shuts down each process fails after three repetitions',
   t.like(await infoOf(admin), { manual: { attempt: 4, result: 'failed' } });
   t.regex(job.warnings.join(), /failed in attempt 4/);
 });
+
+/** Leaves the keys of an hourly schedule as a restore at 02:30 does, whose backup has the first run and a request. */
+async function restoreSchedule(c: TestCluster, admin: ClusterAdmin, markMs: number = START + 2.5 * HOUR) {
+  const kv = await c.client();
+  void new Recorder().start(kv, HOURLY);
+  await c.advance(2 * MINUTE);
+  await kv.close();
+  await admin.runSchedule(NAME);
+  await c.advance(2.5 * HOUR);
+  const client = await c.client();
+  await client.put(scheduleKeys(NAME).restore, `${markMs}`);
+  return client;
+}
+
+timed('after a restore, atMostOnce skips and lists earlier occurrences and requests', async (t, c, job, admin) => {
+  const kv = await restoreSchedule(c, admin);
+  void job.start(kv, { ...HOURLY, atMostOnce: true });
+  await c.advance(MINUTE);
+  t.deepEqual(job.times, []);
+  t.is(job.warnings.filter((text) => text.includes('between a backup and its restore')).length, 2);
+  t.like(await admin.scheduleHistory(NAME), [
+    { scheduledAtMs: START + 2 * HOUR, attempt: 0, result: 'failed' },
+    { scheduledAtMs: START + HOUR, attempt: 0, result: 'failed' },
+    { attempt: 0, result: 'failed', manual: true },
+    { scheduledAtMs: START, result: 'succeeded' },
+  ]);
+  for (const scheduledAtMs of [START + HOUR, START + 2 * HOUR])
+    await t.throwsAsync(admin.runSchedule(NAME, { scheduledAtMs }), {
+      code: 'KV_CONFLICT',
+      message: /restored.*force/,
+    });
+  await admin.runSchedule(NAME, { scheduledAtMs: START + 2 * HOUR, force: true });
+  await c.advance(HOUR);
+  t.deepEqual(job.times, [START + 2 * HOUR, START + 3 * HOUR]);
+  t.deepEqual(await Array.fromAsync(kv.scan()), []);
+  await admin.removeSchedule(NAME);
+  t.is(await kv.get(scheduleKeys(NAME).restore), null);
+});
+
+timed(
+  'after a restore, a schedule without atMostOnce runs its request and its latest occurrence',
+  async (t, c, job, admin) => {
+    void job.start(await restoreSchedule(c, admin), HOURLY);
+    await c.advance(MINUTE);
+    t.deepEqual(job.times, [START + MINUTE + 1, START + 2 * HOUR]);
+  },
+);
+
+timed('a restore on a machine whose clock is ahead does not stop later occurrences', async (t, c, job, admin) => {
+  void job.start(await restoreSchedule(c, admin, START + 1000 * HOUR), { ...HOURLY, atMostOnce: true });
+  await c.advance(2 * HOUR);
+  t.deepEqual(job.times, [START + 3 * HOUR, START + 4 * HOUR]);
+});

@@ -1,0 +1,82 @@
+/**
+ * Handles the records of schedules and `oncePer` jobs in a restore. They lack the runs since the backup, so the restore
+ * marks each schedule with its time (C50), and names the jobs.
+ */
+import { rangeStartsWith } from '../../base/bytes.ts';
+import { counted } from '../../base/counted.ts';
+import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
+import type { WireRowReader } from '../../base/wire-rows.ts';
+import { parseStateKey, type StateKey } from '../../client/input/recipe-names.ts';
+import { scheduleKeys } from '../../client/recipes/schedule-state.ts';
+import { KeyvalError } from '../../errors.ts';
+import { systemClock } from '../../io/process/clock.ts';
+import type { BytesClient } from '../shared/connection.ts';
+import { quoted } from '../shared/key.ts';
+import { oneLine } from '../shared/output.ts';
+
+const KEEP_BYTES: Buffer = Buffer.from(KEEP_SUFFIX);
+const JOB_STATES: readonly StateKey['state'][] = ['schedule', 'scheduleRestore', 'period'];
+const NAMED_MAX = 100;
+
+/** Returns the job that a row's key belongs to, or null if a restore treats the key like any other. */
+export function jobRecordOf({
+  bytes,
+  keyStart,
+  keyEnd,
+}: Pick<WireRowReader, 'bytes' | 'keyStart' | 'keyEnd'>): StateKey | null {
+  const suffixAt = keyEnd - KEEP_BYTES.length;
+  if (suffixAt < keyStart || !rangeStartsWith(bytes, suffixAt, keyEnd, KEEP_BYTES)) return null;
+  const record = parseStateKey(Buffer.from(bytes.subarray(keyStart, keyEnd)).toString());
+  return record !== null && JOB_STATES.includes(record.state) ? record : null;
+}
+
+export class RestoredJobs {
+  readonly schedules: Set<string> = new Set();
+  readonly oncePerJobs: Set<string> = new Set();
+  readonly #client: BytesClient;
+  readonly #marked: Set<string> = new Set();
+
+  constructor(client: BytesClient) {
+    this.#client = client;
+  }
+
+  /**
+   * Stores the time of the restore unless the schedule has a state. Call it before the state is written, so that no
+   * process finds the state without it, even after an interrupted restore. Returns whether this restore has marked it.
+   */
+  async mark(name: string, timeoutMs: number): Promise<boolean> {
+    const { state, restore } = scheduleKeys(name);
+    try {
+      // This deletes nothing. Unlike a read, it needs only the permission to write.
+      await this.#client.delete(state, { ifRevision: 0n, timeoutMs });
+    } catch (error) {
+      if (error instanceof KeyvalError && error.code === 'KV_CONFLICT') return this.#marked.has(name);
+      throw error;
+    }
+    await this.#client.put(restore, Buffer.from(`${Math.floor(systemClock.unixMs())}`), { timeoutMs });
+    this.#marked.add(name);
+    return true;
+  }
+
+  onRestored({ name, state }: StateKey): void {
+    if (state === 'schedule') this.schedules.add(name);
+    if (state === 'period') this.oncePerJobs.add(name);
+  }
+
+  /** Returns what the operator must know before the applications start. */
+  describe(): string[] {
+    const describe = (names: Set<string>, noun: string, consequence: string): string[] => {
+      const listed = [...names]
+        .sort()
+        .slice(0, NAMED_MAX)
+        .map((name) => quoted(oneLine(Buffer.from(name))));
+      const more = names.size > NAMED_MAX ? ' and more (--output json lists all)' : '';
+      const text = `restored the records of ${counted(names.size, noun)}, ${consequence}: ${listed.join(', ')}${more}`;
+      return names.size === 0 ? [] : [text];
+    };
+    return [
+      ...describe(this.schedules, 'schedule', 'which can repeat a run since the backup unless atMostOnce is set'),
+      ...describe(this.oncePerJobs, 'oncePer job', 'which can repeat a run since the backup even with atMostOnce'),
+    ];
+  }
+}
