@@ -51,11 +51,14 @@ export class ControlReader implements Disposable, Polled {
   }
 
   async read(): Promise<void> {
-    const { dispatcher } = this.#view;
     const entry = await this.#view.getEntry(this.#key, { signal: this.#signal });
     this.value = parseControl(entry?.value);
     this.revision = entry?.revision ?? 0n;
-    this.#outdatedAtMs = dispatcher.ports.clock.monotonicMs() + SLEEP_MS_MAX - MINUTE_MS;
+    this.#markCurrent();
+  }
+
+  #markCurrent(): void {
+    this.#outdatedAtMs = this.#view.dispatcher.ports.clock.monotonicMs() + SLEEP_MS_MAX - MINUTE_MS;
   }
 
   /** Replaces the manual run. It throws KV_CONFLICT if the key has changed since the last read. */
@@ -104,7 +107,9 @@ export class ControlReader implements Disposable, Polled {
     this.#follow();
     // The call's own reads report every error that matters.
     const entry = await this.#view.getEntry(this.#key, { signal: this.#signal }).catch(() => undefined);
-    if (entry !== undefined && (entry?.revision ?? 0n) !== this.revision) this.#onChange();
+    if (entry === undefined) return;
+    if ((entry?.revision ?? 0n) === this.revision) this.#markCurrent();
+    else this.#onChange();
   }
 
   async #watch(polling: ControlPolling): Promise<void> {

@@ -4,7 +4,8 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 
 /** A node has few watches for all its clients. A test cluster has no such limit, and polls would slow its clock. */
 const WATCHES_MAX = { production: 50, testCluster: 4000 } as const;
-const POLL_PAUSE_MS = 20_000;
+/** At this interval, a poll costs no more requests than a watch, which is renewed about as often. */
+const POLL_PAUSE_MS = 40_000;
 /** The number of concurrent reads of a poll. */
 const POLL_SLICE = 200;
 

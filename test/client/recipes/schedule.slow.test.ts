@@ -205,7 +205,7 @@ for (const options of [{ attempts: 1 }, { atMostOnce: true }])
   );
 
 scenario(
-  '300 schedules of a client use 50 watches, and the last one starts a manual run within 30 s',
+  '300 schedules of a client use 50 watches, and the last one starts a manual run within 45 s',
   { isObserved: false },
   async (t, c) => {
     const { client } = c.sim.addClient();
@@ -221,7 +221,7 @@ scenario(
     for (const id of [0, 299]) await c.client.admin().runSchedule(`job/${id}`);
     await c.sleep(1000);
     t.deepEqual(ran, [0]);
-    await c.sleep(29_000);
+    await c.sleep(44_000);
     t.deepEqual(ran, [0, 299]);
   },
 );
