@@ -4,7 +4,7 @@ import { count, digits } from '../figures.ts';
 import { flag, integer, runTool, text, usage } from '../options.ts';
 import { NEWEST_RELEASE } from '../upgrade/versions.ts';
 import { compareStory, hasFailed, type Result } from './compare.ts';
-import { CLUSTERS, FAMILIES } from './family.ts';
+import { CLUSTERS, FAMILIES, type Family } from './family.ts';
 import { findingText, harmText, totalsText } from './report.ts';
 import type { Take } from './story/play.ts';
 import { PRESENT, Subject } from './subject.ts';
@@ -12,11 +12,24 @@ import { PRESENT, Subject } from './subject.ts';
 const SEED_MAX = 2 ** 31;
 const NAMES = FAMILIES.map(({ name }) => `'${name}'`).join(' or ');
 const PROGRESS_EVERY = 100;
+/** The number of stories in a row without a match after which `--kind` counts as invalid. */
+const MISSES_MAX = 10_000;
 
 interface Plan {
   readonly seeds: readonly number[];
   readonly jobs: number;
   readonly isQuick: boolean;
+}
+
+/** Returns the first `length` seeds from `first` whose story has `kind` in the name of its kind. */
+function findSeeds(family: Family, first: number, length: number, kind: string): number[] {
+  const seeds: number[] = [];
+  for (let seed = first; seeds.length < length; seed += 1) {
+    if (family.kindOf(family.draw(seed)).includes(kind)) seeds.push(seed);
+    else if (seed - (seeds.at(-1) ?? first) > MISSES_MAX)
+      throw usage(`--kind must be part of a kind such as '${family.kindOf(family.draw(first))}', got '${kind}'`);
+  }
+  return seeds;
 }
 
 async function replayStory(subject: Subject, take: Take): Promise<number> {
@@ -63,6 +76,7 @@ await runTool(
       stories: text(`the family of stories: ${NAMES}`, CLUSTERS.name),
       first: integer('the seed of the first story', 1, 0, SEED_MAX),
       count: integer('the number of stories', 100, 1, 1_000_000),
+      kind: text('play only the stories whose kind, as the totals name it, contains this text', ''),
       source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
       against: text("the commits to compare with (comma-separated), or 'none'", NEWEST_RELEASE),
       quick: flag('play a story on the releases only if its harm could be a rise, and omit their totals'),
@@ -75,7 +89,7 @@ await runTool(
     notes:
       'Exit codes: 1 if a story does not end normally on --source, or does more harm repeatably; 2 for invalid options.',
   },
-  async ({ stories, first, count: length, source, against, quick, defaults, jobs, replay, variant, logs }) => {
+  async ({ stories, first, count: length, kind, source, against, quick, defaults, jobs, replay, variant, logs }) => {
     if (replay === null && (logs || variant > 0)) throw usage('--logs and --variant need --replay SEED');
     const family = FAMILIES.find(({ name }) => name === stories);
     if (family === undefined) throw usage(`--stories must be ${NAMES}, got '${stories}'`);
@@ -86,7 +100,7 @@ await runTool(
     const releases = (against === 'none' ? [] : against.split(',')).map((name) =>
       stack.use(new Subject(name, family, defaults)),
     );
-    const seeds = Array.from({ length }, (_, index) => first + index);
+    const seeds = findSeeds(family, first, length, kind);
     return await compareStories(judged, releases, { seeds, jobs, isQuick: quick });
   },
 );

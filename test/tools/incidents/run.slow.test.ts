@@ -1,6 +1,7 @@
 /** Checks that routine incidents end normally, and do no more harm than in the newest release. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import test from 'ava';
 import { needs } from '../../helpers/needs.ts';
 
 const PROGRAM = fileURLToPath(new URL('../../../tools/incidents/run.ts', import.meta.url));
@@ -22,12 +23,19 @@ needs('git-history')('20 stories end normally and do no more harm than in the ne
 });
 
 needs('git-history')(
-  '9 stories of applications end normally and do no more harm than in the newest release',
+  '10 stories of applications end normally and do no more harm than in the newest release',
   async (t) => {
     t.timeout(600_000);
-    const { hasPassed, stdout, stderr } = await run('--stories applications --first 13 --count 9 --quick');
+    const { hasPassed, stdout, stderr } = await run('--stories applications --first 13 --count 10 --quick');
     t.true(hasPassed, `${stdout}${stderr}`);
-    // The items are unserved during the database outage of the first story.
-    t.regex(stdout, /^all +9 +0( +[\d,]+){3} +[1-9]/m);
+    // The last story has a fatal job, and the canary of the first one stops runs and leaves items unserved.
+    t.regex(stdout, /^all +10 +0( +[\d,]+){3}( +[1-9][\d,]*){3}/m);
   },
 );
+
+test('--kind selects the stories of one kind, and rejects a text that no kind contains', async (t) => {
+  t.timeout(600_000);
+  const options = '--stories applications --against none --count 2 --kind';
+  t.regex((await run(`${options} nothing`)).stdout, /^nothing else, bad items +2 /m);
+  t.regex((await run(`${options} earthquake`)).stderr, /--kind must be part of a kind such as '.+', got 'earthquake'/);
+});

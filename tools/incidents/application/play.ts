@@ -17,6 +17,8 @@ const WARM_UP_MS = 5000;
 const REQUESTS_PER_WAIT = 4;
 /** The number of incarnations in a crash loop. */
 const RESTARTS = 6;
+/** The interval at which a supervisor restarts the processes that have exited. */
+const SUPERVISION_MS = 2000;
 
 /** Imports the checkout in `root`, and returns a function that plays a story on it. */
 export async function loadPlayer(root: string): Promise<(take: Take) => Promise<Outcome<keyof Harm>>> {
@@ -57,6 +59,7 @@ class Performance {
     await this.#wait(WARM_UP_MS + (canRunTwice ? 2 * intervalMs : 0));
     service.measure();
     service.counts.unservedMs = 0;
+    service.counts.stoppedRuns = 0;
     const fromMs = clock.unixMs();
     this.#note('the event starts');
     await this.#perform();
@@ -78,8 +81,11 @@ class Performance {
       let period = Math.floor(fromMs / intervalMs) + 1;
       work === 'schedules' && period * intervalMs <= toMs;
       period += 1
-    )
-      lostRuns += count - (service.completed.get(period * intervalMs)?.size ?? 0);
+    ) {
+      const settled = new Set(service.completed.get(period * intervalMs));
+      if (service.fatalTimes.has(period * intervalMs)) settled.add(0);
+      lostRuns += count - settled.size;
+    }
     const harm = { ...service.counts, lostRuns, watches: service.watches, memoryBytes: this.#stage.memoryBytes };
     return { harm, problems, timeline: this.#timeline };
   }
@@ -126,6 +132,34 @@ class Performance {
       case 'scaling down':
         for (const instance of initial.slice(0, Math.floor(processes / 2))) await service.stop(instance);
         return this.#wait(ms);
+      case 'fatal job':
+      case 'fatal job that stops':
+        return this.#superviseFatalJob(ms);
+      case 'broken majority': {
+        const broken = initial.slice(0, Math.floor((2 * processes) / 3));
+        for (const instance of broken) service.break(instance);
+        await this.#wait(ms);
+        for (const instance of broken) await service.stop(instance);
+        await this.#startSome(broken.length);
+        return;
+      }
+      case 'long runs':
+      case 'nothing else':
+        return this.#wait(ms);
+    }
+  }
+
+  /** Makes a job fatal for `ms` from its next occurrence, and restarts the processes that it takes down. */
+  async #superviseFatalJob(ms: number): Promise<void> {
+    const { processes, intervalMs } = this.#story;
+    const service = this.#service;
+    service.hasFatalJob = true;
+    // The story runs on the test clock, which shows the Unix time.
+    await this.#wait(intervalMs - (this.#stage.nowMs % intervalMs));
+    for (let elapsedMs = 0; elapsedMs <= ms; elapsedMs += SUPERVISION_MS) {
+      service.hasFatalJob = elapsedMs < ms;
+      await this.#stage.sleep(SUPERVISION_MS);
+      await this.#startSome(processes - service.instances.size);
     }
   }
 

@@ -2,6 +2,7 @@
 import type { Client } from '../../../src/client/client.ts';
 import type { ScheduledRun } from '../../../src/client/recipes/schedule.ts';
 import { POLL } from '../../../src/protocol/opcode.ts';
+import { delay } from '../../../src/waiting.ts';
 import type { Stage } from './stages.ts';
 import type { Story } from './story.ts';
 
@@ -10,7 +11,7 @@ export type Health = 'healthy' | 'broken' | 'crashing';
 
 export interface Instance {
   readonly client: Client;
-  readonly health: Health;
+  health: Health;
   /** For each item that the process works on, the function that fails its callback. */
   readonly items: Set<(error: Error) => void>;
   /** The number of scheduled runs in progress. */
@@ -19,14 +20,20 @@ export interface Instance {
 
 const LATE_MS = 5000;
 const CACHE_TTL_MS = 60_000;
+/** How long a fatal job runs before its error, and how long the handler of that error waits for `close`. */
+const FATAL = { afterMs: 50, timeoutMs: 1000 } as const;
 
 export class Service {
   readonly instances: Set<Instance> = new Set();
   /** The completed runs, by the time of the occurrence and the number of the schedule. */
   readonly completed: Map<number, Set<number>> = new Map();
+  /** The occurrences for which the first schedule has taken down a process. They do not count as lost. */
+  readonly fatalTimes: Set<number> = new Set();
   readonly counts = {
     repeatedRuns: 0,
     lateRuns: 0,
+    fatalStarts: 0,
+    stoppedRuns: 0,
     unservedMs: 0,
     unevenMs: 0,
     queries: 0,
@@ -35,6 +42,8 @@ export class Service {
   };
   /** The number of processes that should have equal shares of the items, or 0 while the event lasts. */
   expectedShares = 0;
+  /** While this is true, each run of the first schedule takes down its process. */
+  hasFatalJob = false;
   readonly #stage: Stage;
   readonly #story: Story;
   #isDatabaseDown = false;
@@ -51,8 +60,8 @@ export class Service {
   }
 
   get unservedItems(): number {
-    const { work, count } = this.#story;
-    return work === 'items' ? Math.max(0, count - this.shares.reduce((sum, share) => sum + share, 0)) : 0;
+    const { work, count, badItems } = this.#story;
+    return work === 'items' ? Math.max(0, count - badItems - this.shares.reduce((sum, share) => sum + share, 0)) : 0;
   }
 
   /** True if a process has more than one and a half times its share of the items. */
@@ -78,7 +87,7 @@ export class Service {
   }
 
   async start(health: Health = 'healthy'): Promise<Instance> {
-    const { work, count, intervalMs, atMostOnce } = this.#story;
+    const { work, count, intervalMs, atMostOnce, retryDelayMs } = this.#story;
     const client = await this.#stage.connect();
     const instance: Instance = { client, health, items: new Set(), runs: 0 };
     this.instances.add(instance);
@@ -91,10 +100,19 @@ export class Service {
     const onError = (): void => undefined;
     client.on('warning', onError);
     const numbers = Array.from({ length: count }, (_, number) => number);
-    const options = { everyMs: intervalMs, atMostOnce, onError };
+    const options = {
+      everyMs: intervalMs,
+      atMostOnce,
+      onError,
+      ...(retryDelayMs && { retryDelaysMs: [retryDelayMs] }),
+    };
     const calls =
       work === 'items'
-        ? [client.distribute('sync', numbers, { onError }, (_, { signal }) => this.#workOnItem(instance, signal))]
+        ? [
+            client.distribute('sync', numbers, { onError }, (item, { signal }) =>
+              this.#workOnItem(instance, item, signal),
+            ),
+          ]
         : numbers.map((number) =>
             client.schedule(`job/${number}`, options, (run) => this.#runJob(instance, number, run)),
           );
@@ -115,6 +133,11 @@ export class Service {
     this.#isDatabaseDown = isDown;
     if (!isDown) return;
     for (const { items } of this.instances) for (const fail of items) fail(new Error('the database is down'));
+  }
+
+  break(instance: Instance): void {
+    instance.health = 'broken';
+    for (const fail of instance.items) fail(new Error('the process is broken'));
   }
 
   /** Lets every process read a cached value, as a request does. */
@@ -160,7 +183,23 @@ export class Service {
     return new Promise(() => undefined);
   }
 
+  /** Runs a job whose error reaches the process's handler, which closes the client and exits. */
+  async #runFatalJob(instance: Instance, { scheduledAt, signal }: ScheduledRun): Promise<never> {
+    const { client } = instance;
+    this.counts.fatalStarts += 1;
+    this.fatalTimes.add(scheduledAt.getTime());
+    client.dispatcher.ports.timers.after(FATAL.afterMs, () => {
+      this.#forget(instance);
+      void client.close({ timeoutMs: FATAL.timeoutMs }).then(() => this.#stage.crash(client));
+    });
+    return new Promise((_, reject) => {
+      if (this.#story.events[0].type === 'fatal job that stops')
+        signal.addEventListener('abort', () => reject(signal.reason));
+    });
+  }
+
   async #runJob(instance: Instance, number: number, run: ScheduledRun): Promise<void> {
+    if (number === 0 && this.hasFatalJob) return this.#runFatalJob(instance, run);
     const failure = this.#failureOf(instance);
     if (failure !== null) return failure;
     const { clock, timers } = instance.client.dispatcher.ports;
@@ -178,9 +217,20 @@ export class Service {
     this.completed.set(timeMs, numbers.add(number));
   }
 
-  async #workOnItem(instance: Instance, signal: AbortSignal): Promise<void> {
-    const failure = this.#failureOf(instance);
-    if (failure !== null || signal.aborted) return failure ?? undefined;
+  async #workOnItem(instance: Instance, item: number, signal: AbortSignal): Promise<void> {
+    const { badItems, failureMs } = this.#story;
+    try {
+      if (item < badItems && instance.health !== 'crashing') throw new Error('the item is bad');
+      await (this.#failureOf(instance) ?? this.#serveItem(instance, signal));
+    } catch (error) {
+      if (failureMs > 0) await delay(instance.client.dispatcher.ports.timers, failureMs, signal);
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  /** Resolves when `signal` aborts, and rejects if the process or the database fails before that. */
+  async #serveItem(instance: Instance, signal: AbortSignal): Promise<void> {
+    if (signal.aborted) return;
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     signal.addEventListener('abort', () => resolve());
     this.measure();
@@ -189,5 +239,6 @@ export class Service {
       this.measure();
       instance.items.delete(reject);
     });
+    if (this.instances.has(instance)) this.counts.stoppedRuns += 1;
   }
 }
