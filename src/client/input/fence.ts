@@ -4,6 +4,7 @@
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
 import { describeValue, bytes as keyKind } from '../../base/option-table.ts';
+import { bytesToText } from '../../base/raw-text.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { FENCE_TAIL_BYTES, GROUP_FENCE_FLAGS, WriteFlag } from '../../protocol/write.ts';
@@ -35,9 +36,17 @@ export function fullFenceOf(fence: Fence): Fence {
   return locks.length === 1 ? first : { key: first.key, token: 0n, locks };
 }
 
+/** @internal Returns the `fullKey` of a handle whose lock has the absolute key `key`. */
+export function fullKeyOf(key: Key): string {
+  return typeof key === 'string' ? key : bytesToText(key);
+}
+
 /** @internal Returns a fence for the lock whose `key` is `name`, which may be relative to a namespace. */
-export function fenceNamed(name: string, { key, token }: Fence): Fence & { readonly key: string } {
-  return { key: name, token, ...(name !== key && { unscoped: { key, token } }) };
+export function fenceNamed(
+  name: string,
+  { key, token }: Fence,
+): Fence & { readonly key: string; readonly fullKey: string } {
+  return { key: name, fullKey: fullKeyOf(key), token, ...(name !== key && { unscoped: { key, token } }) };
 }
 
 /** @internal */

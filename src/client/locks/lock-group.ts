@@ -82,6 +82,11 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
     return (this.locks[0] as Lock<V, Input>).key;
   }
 
+  /** The `fullKey` of the first lock. An external resource must check each of `locks`. */
+  get fullKey(): string {
+    return (this.locks[0] as Lock<V, Input>).fullKey;
+  }
+
   /** The fencing token of the first lock. */
   get token(): bigint {
     return (this.locks[0] as Lock<V, Input>).token;

@@ -7,6 +7,7 @@ import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { captureStack, KeyvalError, usage, withKey } from '../../errors.ts';
 import type { Content } from '../connection/reply-decoders.ts';
+import { fullKeyOf } from '../input/fence.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
@@ -233,6 +234,14 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   /** The key that is locked. For a lock of a namespace, it is relative to the prefix. */
   get key(): Key {
     return this.#scoped?.key ?? this.#held.key;
+  }
+
+  /**
+   * The key with its namespace's prefix, which identifies the lock to an external resource. In a binary key, each byte
+   * that is not valid UTF-8 becomes a lone surrogate from U+DC80 to U+DCFF, so different keys never have the same text.
+   */
+  get fullKey(): string {
+    return fullKeyOf(this.#held.key);
   }
 
   /**

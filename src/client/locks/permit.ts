@@ -55,6 +55,11 @@ export class Permit implements AsyncDisposable {
     return this.#key;
   }
 
+  /** The name of the semaphore with its namespace's prefix. This name and an `index` identify each of the `slots`. */
+  get fullKey(): string {
+    return this.#lock.fullKey;
+  }
+
   /** The fencing token, which no other permit of the semaphore has. */
   get token(): bigint {
     return this.#lock.token;
