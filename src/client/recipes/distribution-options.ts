@@ -25,6 +25,8 @@ export interface DistributeOptions<I = string> extends Pick<LockOptions, 'leaseM
 export interface Ownership {
   /** The key of the item's lock. */
   readonly key: string;
+  /** The key of the lock with its namespace's prefix, which identifies the lock to an external resource. */
+  readonly fullKey: string;
   /** The fencing token. It is greater than that of every earlier owner of the item. */
   readonly token: bigint;
   /** Aborts when the item must move, its lock is lost, the callback throws or the call ends. */

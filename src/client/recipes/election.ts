@@ -33,6 +33,8 @@ export interface LeadOptions<V = string> extends Pick<LockOptions, 'leaseMs' | '
 export interface Leadership<V = string> {
   /** The name of the election, which is also the key of its lock. */
   readonly key: string;
+  /** The key of the lock with its namespace's prefix, which identifies the lock to an external resource. */
+  readonly fullKey: string;
   /** The fencing token. It is greater than that of every earlier term. */
   readonly token: bigint;
   /** Aborts when the leadership is lost, an outage fails the body, the caller's signal aborts or the client closes. */

@@ -27,6 +27,8 @@ export interface OncePerOptions
 export interface PeriodRun {
   /** The name of the job, which is also the key of its lock. */
   readonly key: string;
+  /** The key of the lock with its namespace's prefix, which identifies the lock to an external resource. */
+  readonly fullKey: string;
   /** The fencing token. It is greater than that of every earlier run. */
   readonly token: bigint;
   /** Aborts when the lock is lost, the caller's signal aborts or a shutdown signals the job. */

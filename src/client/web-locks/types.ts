@@ -26,6 +26,8 @@ export interface WebLock {
   readonly mode: WebLockMode;
   /** The key of the underlying lock: the scope's prefix followed by the escaped name. */
   readonly key: string;
+  /** The key of the lock with its namespace's prefix, which identifies the lock to an external resource. */
+  readonly fullKey: string;
   /** The fencing token. Shared holders that were granted together have the same token. */
   readonly token: bigint;
   /** Aborts with an `AbortError` when the lock is stolen or lost. A normal release does not abort it. */

@@ -249,6 +249,10 @@ class GrantedWebLock implements WebLock {
     return this.#lock.key as string;
   }
 
+  get fullKey(): string {
+    return this.#lock.fullKey;
+  }
+
   get token(): bigint {
     return this.#lock.token;
   }
