@@ -2,7 +2,6 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../src/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
-import { codeBlocks, readText } from '../helpers/manual.ts';
 import { load, startBilling, type Task } from './support/guide-functions.ts';
 
 const EVENT = { id: 'evt_1', orderId: '41' };
@@ -175,9 +174,4 @@ test('the checkout example responds with 409 if the cart stays locked', async (t
   const response = load('locks.md', 'checkOut', second)('ada');
   await cluster.advance(6000);
   t.is(((await response) as Response).status, 409);
-});
-
-test('the SQL statement in the fencing guide is the one that examples/fenced-rows.ts runs', (t) => {
-  const statement = codeBlocks('docs/guide/fencing.md').find(({ language }) => language === 'sql');
-  t.true(readText('examples/fenced-rows.ts').includes(`'${statement?.code.trim()}'`));
 });

@@ -23,15 +23,10 @@ test('every code block in the manual that acquires a lock has exactly one entry 
   t.is(examples.length, LOCK_EXAMPLES.length);
 });
 
-test('no file in examples/ acquires a lock except for four known files, which have their own tests', (t) => {
+test('no file in examples/ acquires a lock except for three known files, which have their own tests', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file)) || readText(file).includes('KV.LOCK')),
-    [
-      'examples/fenced-rows.ts',
-      'examples/redis-lock.py',
-      'examples/service-discovery.ts',
-      'examples/service/service.ts',
-    ],
+    ['examples/redis-lock.py', 'examples/service-discovery.ts', 'examples/service/service.ts'],
   );
 });
 

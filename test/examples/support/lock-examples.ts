@@ -222,19 +222,20 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
  * OpenTelemetry.
  */
 export const TAKES_LOCK: RegExp =
-  /(?<!\bprovider)\.(?:lock|tryLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
+  /(?<!\b(?:app|provider))\.(?:lock|tryLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
 
 /**
  * Returns every lock example of the manual. In a list of independent commands, each line is an example. A unit test is
  * not one, because no other client can reach the locks of its `testCluster`. test/docs.slow.test.ts runs those.
- * The Python lock has its own tests, in test/examples/redis-lock.slow.test.ts.
+ * The Python lock has its own tests, in test/examples/redis-lock.slow.test.ts, and the example that needs
+ * PostgreSQL in test/adapters/postgres.slow.test.ts.
  */
 export function printedLockExamples(): PrintedExample[] {
   return manualPages()
     .flatMap((page) => codeBlocks(page).map((block) => ({ page, ...block })))
     .flatMap((block) => (isCommandList(block) ? block.code.split('\n').map((code) => ({ ...block, code })) : [block]))
     .filter(({ language }) => language !== 'text' && language !== 'python')
-    .filter(({ code }) => TAKES_LOCK.test(code) && !code.includes('testCluster('));
+    .filter(({ code }) => TAKES_LOCK.test(code) && !code.includes('testCluster(') && !code.includes('keyval/postgres'));
 }
 
 function isCommandList({ language, code }: CodeBlock): boolean {

@@ -1,12 +1,8 @@
-/**
- * A lock holder that its parent process pauses between its last check of the lock and its write. The database runs in
- * the parent, so `query` forwards each statement to it.
- */
+/** A lock holder that its parent process pauses between its last check of the lock and its write. */
 import { readSync, writeSync } from 'node:fs';
-import { type Connection, fenced, setState } from '../../../examples/fenced-rows.ts';
 import { asHolder } from '../../../examples/fenced-service.ts';
 import { connect, type Lock } from '../../../src/index.ts';
-import type { Answer, FromHolder, HolderTask } from './paused.ts';
+import type { HolderTask, Late } from './paused.ts';
 
 const STDIN = 0;
 const STDOUT = 1;
@@ -14,22 +10,11 @@ const STDOUT = 1;
 const { address, key, leaseMs, write, url } = JSON.parse(process.argv[2] as string) as HolderTask;
 
 const writes: Readonly<Record<HolderTask['write'], (lock: Lock) => Promise<unknown>>> = {
-  row: (lock) => setState(parentsDatabase, lock, '7', 'late'),
-  guard: (lock) => fenced(parentsDatabase, lock, () => parentsDatabase.query("UPDATE invoice SET state = 'late'")),
   request: ({ token }) => asHolder(url, { token, signal: new AbortController().signal }, 'late'),
   requestWithSignal: (lock) => asHolder(url, lock, 'late'),
 };
 
-const parentsDatabase: Connection = {
-  async query(text, values = []) {
-    await tell({ query: text, values });
-    const answer = await new Promise<Answer>((resolve) => process.once('message', resolve));
-    if ('error' in answer) throw new Error(answer.error);
-    return answer;
-  },
-};
-
-function tell(message: FromHolder): Promise<void> {
+function tell(message: Late): Promise<void> {
   return new Promise((resolve) => process.send?.(message, () => resolve()));
 }
 

@@ -7,7 +7,6 @@ import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
-import type { Connection } from '../../../examples/fenced-rows.ts';
 
 const program = fileURLToPath(new URL('paused-holder.ts', import.meta.url));
 
@@ -16,8 +15,8 @@ export interface HolderTask {
   readonly address: string;
   readonly key: string;
   readonly leaseMs: number;
-  readonly write: 'row' | 'guard' | 'request' | 'requestWithSignal';
-  /** The URL of the fenced service, for the writes that are HTTP requests. */
+  readonly write: 'request' | 'requestWithSignal';
+  /** The URL of the fenced service. */
   readonly url: string;
 }
 
@@ -31,10 +30,6 @@ export interface Late {
   readonly another: boolean;
 }
 
-export type FromHolder = Late | { readonly query: string; readonly values: unknown[] };
-
-export type Answer = { readonly rows: Record<string, unknown>[] } | { readonly error: string };
-
 export class PausedHolder {
   readonly token: bigint;
   readonly #process: ChildProcess;
@@ -45,7 +40,7 @@ export class PausedHolder {
   }
 
   /** Starts a holder, and resolves when it holds the lock and is paused. */
-  static async of(t: ExecutionContext, task: HolderTask, db?: Connection): Promise<PausedHolder> {
+  static async of(t: ExecutionContext, task: HolderTask): Promise<PausedHolder> {
     const child = spawn(process.execPath, [program, JSON.stringify(task)], {
       stdio: ['pipe', 'pipe', 'inherit', 'ipc'],
       serialization: 'advanced',
@@ -53,19 +48,12 @@ export class PausedHolder {
     t.teardown(() => void child.kill('SIGKILL'));
     const [token] = await Promise.race([once(child.stdout as Readable, 'data'), endOf(child)]);
     child.kill('SIGSTOP');
-    child.on('message', async (message: FromHolder) => {
-      if ('query' in message) child.send(await answerOf(db as Connection, message.query, message.values));
-    });
     return new PausedHolder(child, BigInt(String(token)));
   }
 
   /** Resumes the holder, which then writes. Resolves with the result of that write. */
   goOn(): Promise<Late> {
-    const told = new Promise<Late>((resolve) => {
-      this.#process.on('message', (message: FromHolder) => {
-        if ('outcome' in message) resolve(message);
-      });
-    });
+    const told = once(this.#process, 'message').then(([late]) => late as Late);
     this.#process.kill('SIGCONT');
     this.#process.stdin?.write('\n');
     return Promise.race([told, endOf(this.#process)]);
@@ -75,13 +63,4 @@ export class PausedHolder {
 async function endOf(child: ChildProcess): Promise<never> {
   const [code, signal] = await once(child, 'close');
   throw new Error(`the holder exited without reporting a result (${signal ?? code})`);
-}
-
-async function answerOf(db: Connection, text: string, values: unknown[]): Promise<Answer> {
-  try {
-    const { rows } = await db.query(text, values);
-    return { rows };
-  } catch (error) {
-    return { error: (error as Error).message };
-  }
 }
