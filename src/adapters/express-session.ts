@@ -1,36 +1,14 @@
 /** The entry point `keyval/express-session`: a session store for express-session. */
 import { type Session, type SessionData, Store } from 'express-session';
-import { OptionTable, text } from '../base/option-table.ts';
-import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
-import { validateOptions } from '../client/input/request-options.ts';
-import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
+import { type Callback, deliver } from './callbacks.ts';
+import type { AnyClient, ClusterUrl } from './connection.ts';
 import { holdResponse, OpenResponses } from './held-responses.ts';
-import { normalizePrefix } from './key-space.ts';
-import { SessionRecords } from './session-records.ts';
-import { UserIndex } from './user-index.ts';
+import { generationOf, parseCookieId } from './session-generations.ts';
+import { openRecords, type SessionStoreOptions } from './session-options.ts';
+import type { SessionRecords } from './session-records.ts';
 
 /** The options of {@link KeyvalSessionStore}. With a URL, it also accepts the options of `connect`. */
-export interface KeyvalSessionStoreOptions extends ConnectionOptions {
-  /** The start of the store's keys. A slash is appended if it is missing. The default is `session/`. */
-  readonly prefix?: string;
-  /** How long an unused session lasts if its cookie has no expiry, in milliseconds. The default is one day. */
-  readonly ttlMs?: number;
-  /**
-   * Returns the ID of a session's user, or null or undefined if no user is logged in. It receives the session as parsed
-   * JSON. With this option, the store indexes sessions by user, so that it can list and end the sessions of one user.
-   */
-  readonly userOf?: (session: SessionData) => string | number | null | undefined;
-}
-
-const ADAPTER = 'KeyvalSessionStore';
-const DEFAULT_TTL_MS = 86_400_000;
-const table = new OptionTable<KeyvalSessionStoreOptions>(ADAPTER, {
-  prefix: text,
-  ttlMs: { words: 'a number above 0', accepts: (value) => typeof value === 'number' && value > 0 },
-  userOf: { words: 'a function', accepts: (value) => typeof value === 'function' },
-  ...connectionKinds,
-});
-const destroyTable = new OptionTable<{ except?: string }>('destroySessionsOf', { except: text });
+export interface KeyvalSessionStoreOptions extends SessionStoreOptions<SessionData> {}
 
 /**
  * Stores each session as JSON in a key that expires with the session's cookie. A method that takes a callback returns a
@@ -41,8 +19,7 @@ const destroyTable = new OptionTable<{ except?: string }>('destroySessionsOf', {
  * ```
  */
 export class KeyvalSessionStore extends Store {
-  readonly #connection: Connection;
-  readonly #records: SessionRecords;
+  readonly #records: SessionRecords<SessionData>;
   readonly #responses: OpenResponses = new OpenResponses();
 
   /**
@@ -51,18 +28,18 @@ export class KeyvalSessionStore extends Store {
    */
   constructor(target: AnyClient | ClusterUrl, options: KeyvalSessionStoreOptions = {}) {
     super();
-    validateOptions(table, options);
-    this.#connection = new Connection(ADAPTER, target, options);
-    const prefix = normalizePrefix(ADAPTER, options.prefix ?? 'session/');
-    const index = options.userOf === undefined ? null : new UserIndex(prefix, options.userOf);
-    this.#records = new SessionRecords(this.#connection, prefix, options.ttlMs ?? DEFAULT_TTL_MS, index);
+    this.#records = openRecords(target, options);
   }
 
   /** Returns the session, or null if the key does not exist or does not hold a session. */
   override get(id: string): Promise<SessionData | null>;
   override get(id: string, callback: Callback<SessionData | null>): void;
   override get(id: string, callback?: Callback<SessionData | null>): unknown {
-    return deliver(this.#records.get(id), callback);
+    const storeId = storeIdOf(id);
+    const check = (session: SessionData | null) => (session && isOutdated(id, session) ? null : session);
+    const found = this.#records.get(storeId);
+    // `all` and `sessionsOf` return plain IDs, so those find any generation, and `createSession` checks them.
+    return deliver(storeId === id ? found : found.then(check), callback);
   }
 
   /**
@@ -73,21 +50,26 @@ export class KeyvalSessionStore extends Store {
   override set(id: string, session: SessionData, callback?: Callback): void;
   override set(id: string, session: SessionData, callback?: Callback): unknown {
     const release = holdResponse((session as { req?: Parameters<Store['regenerate']>[0] } | null)?.req?.res);
-    return deliver(this.#records.set(id, session).finally(release), callback);
+    const named = parseCookieId(id);
+    const generation = named.id === id ? undefined : named.generation;
+    return deliver(this.#records.set(named.id, session, generation).finally(release), callback);
   }
 
   /** Changes only the session's cookie and TTL, so it neither undoes a concurrent change nor restores a session. */
   override touch(id: string, session: SessionData): Promise<void>;
   override touch(id: string, session: SessionData, callback?: Callback): void;
   override touch(id: string, session: SessionData, callback?: Callback): unknown {
-    return deliver(this.#records.touch(id, session), callback);
+    return deliver(
+      this.#records.touch(storeIdOf(id), session).then(() => undefined),
+      callback,
+    );
   }
 
   /** Deletes the session. The responses to its requests wait until that is done. */
   override destroy(id: string): Promise<void>;
   override destroy(id: string, callback?: Callback): void;
   override destroy(id: string, callback?: Callback): unknown {
-    return deliver(this.#records.destroy(id).finally(this.#responses.hold(id)), callback);
+    return deliver(this.#records.destroy(storeIdOf(id)).finally(this.#responses.hold(id)), callback);
   }
 
   /** Returns all sessions, in an object whose keys are their IDs. */
@@ -123,6 +105,10 @@ export class KeyvalSessionStore extends Store {
 
   /** @internal express-session calls this to copy a loaded session into the object that a request later saves. */
   override createSession(...[request, loaded]: Parameters<Store['createSession']>): Session & SessionData {
+    if (request.res !== undefined && isOutdated(request.sessionID, loaded)) {
+      request.sessionStore.generate(request);
+      return request.session;
+    }
     const session = super.createSession(request, loaded);
     this.#records.trackCopy(loaded, session);
     this.#responses.add(request.sessionID, request.res);
@@ -131,7 +117,10 @@ export class KeyvalSessionStore extends Store {
 
   /** @internal express-session calls this to replace a request's session with one that has a new ID. */
   override regenerate(...[request, callback]: Parameters<Store['regenerate']>): void {
-    const trackSuccessor = this.#records.prepareRegeneration(request.sessionID, request.session as SessionData);
+    const trackSuccessor = this.#records.prepareRegeneration(
+      storeIdOf(request.sessionID),
+      request.session as SessionData,
+    );
     // A response that ended before the replacement could save the previous session again.
     const release = holdResponse(request.res);
     super.regenerate(request, (error) => {
@@ -162,9 +151,8 @@ export class KeyvalSessionStore extends Store {
    * await store.destroySessionsOf(request.session.userId, { except: request.sessionID });
    * ```
    */
-  async destroySessionsOf(user: string | number, options: { readonly except?: string } = {}): Promise<number> {
-    validateOptions(destroyTable, options);
-    return this.#records.destroySessionsOf(user, options.except);
+  destroySessionsOf(user: string | number, options: { readonly except?: string } = {}): Promise<number> {
+    return this.#records.destroySessionsOf(user, options);
   }
 
   /**
@@ -182,43 +170,17 @@ export class KeyvalSessionStore extends Store {
 
   /** Closes the client if the store opened it from a URL. */
   close(): Promise<void> {
-    return this.#connection.close();
+    return this.#records.close();
   }
 }
 
-type Callback<T = void> = (error: unknown, result?: T) => void;
-
-/** A promise whose failure is a process warning, instead of an unhandled rejection, if its caller ignores it. */
-class OptionalResult<T> extends Promise<T> {
-  static override readonly [Symbol.species]: PromiseConstructor = Promise;
-  #isObserved = false;
-
-  constructor(result: Promise<T>) {
-    super((resolve) => resolve(result));
-    super.then(undefined, (error: Error) => process.nextTick(() => this.#isObserved || process.emitWarning(error)));
-  }
-
-  // biome-ignore lint/suspicious/noThenProperty: `await`, `catch` and `finally` all call this method of a subclass
-  override then<A = T, B = never>(
-    onResult?: ((result: T) => A | PromiseLike<A>) | null,
-    onError?: ((error: unknown) => B | PromiseLike<B>) | null,
-  ): Promise<A | B> {
-    this.#isObserved = true;
-    return super.then(onResult, onError);
-  }
+/** Returns the ID under which the session of a cookie is stored. */
+function storeIdOf(cookieId: string): string {
+  return parseCookieId(cookieId).id;
 }
 
-/**
- * Passes a result to the callback, or returns it if there is no callback. The callback runs outside the promise chain,
- * so that an exception from it is an ordinary uncaught exception. A call such as `request.session.destroy()` has no
- * callback and ignores the promise, so its failure must not end the process.
- * @internal
- */
-function deliver<T>(result: Promise<T>, callback: Callback<T> | undefined): Promise<T> | undefined {
-  if (!callback) return new OptionalResult(result);
-  result.then(
-    (value) => process.nextTick(callback, null, value),
-    (error: unknown) => process.nextTick(callback, error),
-  );
-  return undefined;
+/** Returns true if @fastify/session has regenerated the session since the cookie was issued. */
+function isOutdated(cookieId: string, session: SessionData): boolean {
+  const { id, generation } = parseCookieId(cookieId);
+  return (generationOf(session) ?? id) !== generation;
 }

@@ -2,10 +2,12 @@
  * Reads and writes the sessions of one store, and their entries in the index of users.
  *
  * A request that loaded a session notices that the session has ended in the meantime. Without an index, its save is one
- * request that requires the key to exist. With an index or a large session, it requires the revision that it is based on.
+ * request that requires the key to exist. With an index, a generation or a large session, it requires the revision
+ * that it is based on.
  */
-import type { SessionData } from 'express-session';
+import { OptionTable, text } from '../base/option-table.ts';
 import type { TextView } from '../client/client.ts';
+import { validateOptions } from '../client/input/request-options.ts';
 import { Sweeps } from '../client/order/sweeps.ts';
 import { deleteListed, forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
@@ -14,8 +16,14 @@ import { KeyvalError, usage } from '../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import type { Connection } from './connection.ts';
 import { KeySpace, limitTtl, toName } from './key-space.ts';
+import { generationOf, parseCookieId, withGeneration } from './session-generations.ts';
 import { decodeValue } from './stored-values.ts';
 import { toUserId, type UserIndex } from './user-index.ts';
+
+/** The part of a session that express-session and @fastify/session have in common. */
+export interface AnySession {
+  readonly cookie: { readonly expires?: Date | null | undefined };
+}
 
 /** What a session's key held when it was read or written. The revision of a missing key is 0. */
 interface Version {
@@ -24,10 +32,12 @@ interface Version {
   readonly user: string | null;
   /** The result of `cookieSettingsOf`, or null if the key held no session. */
   readonly cookie: string | null;
+  /** The result of `generationOf`, which is null unless @fastify/session has saved the session. */
+  readonly generation: string | null;
 }
 
-interface Stored extends Version {
-  readonly session: SessionData | null;
+interface Stored<S> extends Version {
+  readonly session: S | null;
   readonly ttlMs: number;
 }
 
@@ -37,6 +47,7 @@ interface Change {
   readonly ttlMs: number;
   readonly user: string | null;
   readonly cookie: string | null;
+  readonly generation: string | null;
 }
 
 /** The session of a logged-in user that `regenerate` has replaced with a new one. */
@@ -47,15 +58,18 @@ interface Origin {
   readonly outlived: Promise<bigint>;
 }
 
-const DELETION: Change = { json: '', ttlMs: 0, user: null, cookie: null };
+const NO_SESSION = { user: null, cookie: null, generation: null } as const;
+const DELETION: Change = { json: '', ttlMs: 0, ...NO_SESSION };
 /** An attempt fails only if another process has changed the session, so this limit is rarely approached. */
 const ATTEMPTS_MAX = 100;
 
-export class SessionRecords {
+const destroyTable = new OptionTable<{ except?: string }>('destroySessionsOf', { except: text });
+
+export class SessionRecords<S extends AnySession> {
   readonly #connection: Connection;
   readonly #keys: KeySpace;
   readonly #defaultTtlMs: number;
-  readonly #index: UserIndex | null;
+  readonly #index: UserIndex<S> | null;
   /** The version from which a session object comes. It is also recorded for the cookie, which shallow copies share. */
   readonly #versions: WeakMap<object, Version> = new WeakMap();
   /** The origin of each regenerated session, until it has been saved with the same user. */
@@ -64,46 +78,81 @@ export class SessionRecords {
   readonly #pending: Map<string, Promise<unknown>> = new Map();
   readonly #sweeps: Sweeps = new Sweeps();
 
-  constructor(connection: Connection, prefix: string, defaultTtlMs: number, index: UserIndex | null) {
+  constructor(connection: Connection, prefix: string, defaultTtlMs: number, index: UserIndex<S> | null) {
     this.#connection = connection;
     this.#keys = new KeySpace(prefix);
     this.#defaultTtlMs = defaultTtlMs;
     this.#index = index;
   }
 
-  async get(id: string): Promise<SessionData | null> {
+  async get(id: string): Promise<S | null> {
     const stored = await this.#inOrder(id, false, (kv) => this.#read(kv, id));
     if (stored.session !== null) this.#track(stored.session, stored);
     return stored.session;
   }
 
-  async set(id: string, session: SessionData): Promise<void> {
-    const change = this.#changeTo(session, this.#ttlOf(session));
+  /**
+   * Saves a session. By default, it retains the generation with which it was loaded, and a new session has none, even if
+   * the application has copied that property from another session.
+   */
+  async set(
+    id: string,
+    session: S,
+    generation: string | null = this.#versionOf(id, session)?.generation ?? null,
+  ): Promise<void> {
+    const change = this.#changeTo(session, this.#ttlOf(session), generation);
     const [key, value] = this.#keys.encode(id, change.json);
-    if (this.#index === null && change.ttlMs > 0 && Buffer.byteLength(value) <= INLINE_VALUE_BYTES_MAX)
+    const needsRevision = this.#index !== null || (generation !== null && this.#versionOf(id, session) !== undefined);
+    if (!needsRevision && change.ttlMs > 0 && Buffer.byteLength(value) <= INLINE_VALUE_BYTES_MAX)
       return this.#inOrder(id, false, (kv) => this.#saveDirectly(kv, id, session, change, [key, value]));
     await this.#inOrder(id, true, async (kv) => {
       const loaded = this.#versionOf(id, session);
       // A new session replaces any other. Only the index needs to know which one that is.
-      const expected = loaded ?? (this.#index && { key: this.#keys.keyOf(id), revision: 0n, user: null, cookie: null });
+      const expected = loaded ?? (this.#index && { key: this.#keys.keyOf(id), revision: 0n, ...NO_SESSION });
       const written =
         (await this.#write(kv, id, change, expected).catch(ignoreConflict)) ??
-        (await this.#update(kv, id, (stored) => (loaded && wouldRestore(change, loaded, stored) ? null : change)));
-      if (written === null) return;
-      this.#track(session, written);
-      const origin = this.#origins.get(session);
-      if (origin?.user !== change.user) return;
-      if (await this.#isRevoked(kv, origin)) await this.#update(kv, id, deleteIfOf(origin.user));
-      this.#origins.delete(session);
+        (await this.#update(kv, id, (stored) => (loaded && wouldRestore(id, change, loaded, stored) ? null : change)));
+      if (written !== null) await this.#finishSave(kv, id, session, written);
     });
+  }
+
+  /**
+   * Saves a session with its own generation, if the stored one has the generation `expected`. Returns false if it does
+   * not. Like `set`, it stores nothing if that would undo the logout of the session's user.
+   */
+  async replace(id: string, session: S, expected: string): Promise<boolean> {
+    const change = this.#changeTo(session, this.#ttlOf(session), generationOf(session));
+    return this.#inOrder(id, true, async (kv) => {
+      if (this.#index !== null && (change.generation ?? id) !== expected) await this.#recordOrigin(kv, id, session);
+      const loaded = this.#versionOf(id, session);
+      let isExpected = loaded !== undefined && hasGeneration(id, loaded, expected);
+      const decide = (stored: Stored<S>): Change | null => {
+        isExpected = hasGeneration(id, stored, expected);
+        return isExpected && !(loaded && wouldRestore(id, change, loaded, stored)) ? change : null;
+      };
+      const written =
+        (loaded && isExpected ? await this.#write(kv, id, change, loaded).catch(ignoreConflict) : null) ??
+        (await this.#update(kv, id, decide));
+      if (written !== null) await this.#finishSave(kv, id, session, written);
+      return isExpected;
+    });
+  }
+
+  /** Records the version of a saved session, and deletes the session if it continues one that has been revoked. */
+  async #finishSave(kv: TextView, id: string, session: S, written: Version): Promise<void> {
+    this.#track(session, written);
+    const origin = this.#origins.get(session);
+    if (origin?.user !== written.user) return;
+    if (await this.#isRevoked(kv, origin)) await this.#update(kv, id, deleteIfOf(origin.user));
+    this.#origins.delete(session);
   }
 
   /** Saves a session with one request, so that later calls need not wait for its reply. */
   async #saveDirectly(
     kv: TextView,
     id: string,
-    session: SessionData,
-    { ttlMs, cookie }: Change,
+    session: S,
+    { ttlMs, cookie, generation }: Change,
     [key, value]: [string, string],
   ): Promise<void> {
     if (this.#versionOf(id, session) !== undefined) {
@@ -112,13 +161,13 @@ export class SessionRecords {
         { put: key, value, ttlMs },
       ];
       const written = await kv.atomic(operations).catch(ignoreConflict);
-      if (written !== null) this.#track(session, { key, revision: written.revision, user: null, cookie });
+      if (written !== null) this.#track(session, { key, revision: written.revision, user: null, cookie, generation });
       return;
     }
     // From now on, another save of this object must not undo a `destroy` that was called in between.
-    this.#track(session, { key, revision: 0n, user: null, cookie: null });
+    this.#track(session, { key, revision: 0n, ...NO_SESSION, generation });
     try {
-      this.#track(session, { key, revision: await kv.put(key, value, { ttlMs }), user: null, cookie });
+      this.#track(session, { key, revision: await kv.put(key, value, { ttlMs }), user: null, cookie, generation });
     } catch (error) {
       for (const part of [session, session.cookie]) this.#versions.delete(part);
       throw error;
@@ -126,19 +175,27 @@ export class SessionRecords {
   }
 
   /** Call it before `regenerate` destroys a session, and pass the new session to the function that it returns. */
-  prepareRegeneration(id: string, session: SessionData | undefined): (successor: SessionData) => void {
+  prepareRegeneration(id: string, session: S | undefined): (successor: S) => void {
     const origin = session && (this.#origins.get(session) ?? this.#originOf(id, session));
     return (successor) => void (origin && this.#origins.set(successor, origin));
   }
 
-  #originOf(id: string, session: SessionData): Origin | null {
+  #originOf(id: string, session: S): Origin | null {
     const user = this.#versionOf(id, session)?.user ?? null;
     if (user === null) return null;
-    const outlived = this.#inOrder(id, true, async (kv) => {
-      const revocation = await this.#index?.readRevocation(kv, user, id);
-      return revocation && (await this.#read(kv, id)).user === user ? revocation.revision : 0n;
-    });
-    return { id, user, outlived: outlived.catch(() => 0n) };
+    return { id, user, outlived: this.#inOrder(id, true, (kv) => this.#readOutlived(kv, id, user)).catch(() => 0n) };
+  }
+
+  /** Makes the stored session the origin of `successor`, which is about to replace it under the same ID. */
+  async #recordOrigin(kv: TextView, id: string, successor: S): Promise<void> {
+    const { user } = await this.#read(kv, id);
+    if (user === null) return;
+    this.#origins.set(successor, { id, user, outlived: Promise.resolve(await this.#readOutlived(kv, id, user)) });
+  }
+
+  async #readOutlived(kv: TextView, id: string, user: string): Promise<bigint> {
+    const revocation = await this.#index?.readRevocation(kv, user, id);
+    return revocation && (await this.#read(kv, id)).user === user ? revocation.revision : 0n;
   }
 
   /**
@@ -150,18 +207,29 @@ export class SessionRecords {
     return revocation ? !revocation.isDone || revocation.revision !== (await outlived) : false;
   }
 
-  /** Renews the TTL. It rewrites the session only if the cookie has other settings, or if the index needs repair. */
-  async touch(id: string, session: SessionData): Promise<void> {
+  /**
+   * Renews the TTL. It rewrites the session only if the cookie has other settings, or if the index needs repair. Given
+   * the generation `expected`, it renews only a session that has it, and returns whether there is one.
+   */
+  async touch(id: string, session: S, expected: string | null = null): Promise<boolean> {
     const ttlMs = this.#ttlOf(session);
     const loaded = this.#versionOf(id, session);
     const cookie = cookieSettingsOf(session);
-    const canRenew = ttlMs > 0 && loaded?.cookie === cookie;
-    if (canRenew && (await this.#inOrder(id, false, (kv) => this.#renew(kv, id, loaded, ttlMs)))) return;
-    const replaceCookie = (stored: Stored): Change | null =>
-      stored.session && this.#changeTo({ ...stored.session, cookie: session.cookie }, ttlMs);
-    await this.#inOrder(id, true, (kv) => this.#update(kv, id, replaceCookie));
+    const isExpected = (version: Version): boolean => expected === null || hasGeneration(id, version, expected);
+    if (ttlMs > 0 && loaded?.cookie === cookie && isExpected(loaded)) {
+      const needsRevision = this.#index !== null || expected !== null;
+      const renew = (kv: TextView): Promise<boolean> =>
+        needsRevision ? this.#renew(kv, id, loaded, ttlMs) : kv.expire(loaded.key, ttlMs).then(() => true);
+      if (await this.#inOrder(id, false, renew)) return true;
+    }
+    const replaceCookie = (stored: Stored<S>): Change | null =>
+      stored.session && isExpected(stored)
+        ? this.#changeTo({ ...stored.session, cookie: session.cookie }, ttlMs, expected ?? stored.generation)
+        : null;
+    const written = await this.#inOrder(id, true, (kv) => this.#update(kv, id, replaceCookie));
     const latest = this.#versionOf(id, session);
     if (latest !== undefined) this.#track(session, { ...latest, cookie });
+    return written !== null;
   }
 
   async destroy(id: string): Promise<void> {
@@ -172,9 +240,9 @@ export class SessionRecords {
     );
   }
 
-  async *all(): AsyncGenerator<[string, SessionData], void> {
+  async *all(): AsyncGenerator<[string, S], void> {
     for await (const [id, json, ttlMs, revision] of this.#keys.entries(await this.#connection.open())) {
-      const session = parseSession(json, ttlMs);
+      const session = parseSession<S>(json, ttlMs);
       if (session === null) continue;
       this.#track(session, this.#toVersion(this.#keys.keyOf(id), revision, session));
       yield [id, session];
@@ -211,10 +279,10 @@ export class SessionRecords {
   }
 
   /** A store without `userOf` may have given an indexed session to another user, so each session is checked. */
-  async sessionsOf(user: unknown): Promise<Record<string, SessionData>> {
+  async sessionsOf(user: unknown): Promise<Record<string, S>> {
     const userId = toUserId(user, 'the argument of sessionsOf');
     const index = this.#requireIndex('sessionsOf');
-    const found: [string, SessionData][] = [];
+    const found: [string, S][] = [];
     await forEachInBatches(index.entriesOf(userId).names(await this.#connection.open()), async (id) => {
       const session = await this.get(id);
       if (session !== null && index.userOf(session) === userId) found.push([id, session]);
@@ -222,7 +290,9 @@ export class SessionRecords {
     return Object.fromEntries(found);
   }
 
-  async destroySessionsOf(user: unknown, except: string | undefined): Promise<number> {
+  async destroySessionsOf(user: unknown, options: { readonly except?: string }): Promise<number> {
+    validateOptions(destroyTable, options);
+    const except = options.except && parseCookieId(options.except).id;
     const userId = toUserId(user, 'the argument of destroySessionsOf');
     const index = this.#requireIndex('destroySessionsOf');
     const entries = index.entriesOf(userId);
@@ -238,30 +308,34 @@ export class SessionRecords {
 
   async reindex(): Promise<void> {
     this.#requireIndex('reindex');
-    const rewrite = ({ session, user, ttlMs }: Stored): Change | null =>
-      session === null || user === null ? null : this.#changeTo(session, ttlMs);
+    const rewrite = ({ session, user, ttlMs, generation }: Stored<S>): Change | null =>
+      session === null || user === null ? null : this.#changeTo(session, ttlMs, generation);
     await forEachInBatches(this.#ids(), (id) => this.#inOrder(id, true, (kv) => this.#update(kv, id, rewrite)));
   }
 
+  close(): Promise<void> {
+    return this.#connection.close();
+  }
+
   /** Records that `copy` comes from the same version as `session`. */
-  trackCopy(session: SessionData, copy: SessionData): void {
+  trackCopy(session: S, copy: S): void {
     const version = this.#versions.get(session);
     if (version !== undefined) this.#track(copy, version);
   }
 
-  #track(session: SessionData, version: Version): void {
+  #track(session: S, version: Version): void {
     for (const part of [session, session.cookie]) {
       if (typeof part === 'object' && part !== null) this.#versions.set(part, version);
     }
   }
 
   /** Returns undefined for a new session, even if it has the data or the cookie of a session with another ID. */
-  #versionOf(id: string, session: SessionData): Version | undefined {
+  #versionOf(id: string, session: S): Version | undefined {
     const version = this.#versions.get(session) ?? this.#versions.get(session.cookie);
     return version?.key === this.#keys.keyOf(id) ? version : undefined;
   }
 
-  #requireIndex(method: string): UserIndex {
+  #requireIndex(method: string): UserIndex<S> {
     if (this.#index !== null) return this.#index;
     const example = 'new KeyvalSessionStore(kv, { userOf: (session) => session.userId })';
     throw usage(`${method} requires the store's userOf option, as in ${example}`);
@@ -285,21 +359,21 @@ export class SessionRecords {
     return result;
   }
 
-  async #read(kv: TextView, id: string): Promise<Stored> {
+  async #read(kv: TextView, id: string): Promise<Stored<S>> {
     const key = this.#keys.keyOf(id);
     const entry = await kv.getEntry(key);
-    const session = entry && parseSession(decodeValue(entry.value).value, entry.ttlMs);
+    const session = entry && parseSession<S>(decodeValue(entry.value).value, entry.ttlMs);
     const ttlMs = entry?.ttlMs ?? Number.POSITIVE_INFINITY;
     return { ...this.#toVersion(key, entry?.revision ?? 0n, session), session, ttlMs };
   }
 
-  #toVersion(key: string, revision: bigint, session: SessionData | null): Version {
+  #toVersion(key: string, revision: bigint, session: S | null): Version {
     const user = session && (this.#index?.userOf(session) ?? null);
-    return { key, revision, user, cookie: session && cookieSettingsOf(session) };
+    return { key, revision, user, cookie: session && cookieSettingsOf(session), generation: generationOf(session) };
   }
 
   /** Reads the key and applies the change that `decide` returns, until no other write intervenes. */
-  async #update(kv: TextView, id: string, decide: (stored: Stored) => Change | null): Promise<Version | null> {
+  async #update(kv: TextView, id: string, decide: (stored: Stored<S>) => Change | null): Promise<Version | null> {
     for (let attempt = 1; ; attempt += 1) {
       const stored = await this.#read(kv, id);
       const change = decide(stored);
@@ -315,7 +389,7 @@ export class SessionRecords {
    * @throws KeyvalError KV_CONFLICT if `expected` is given and is no longer the key's version.
    */
   async #write(kv: TextView, id: string, change: Change, expected: Version | null): Promise<Version> {
-    const { ttlMs, user, cookie } = change;
+    const { ttlMs, user, cookie, generation } = change;
     const [key, value] = this.#keys.encode(id, change.json);
     const condition = expected === null ? {} : { ifRevision: expected.revision };
     const entry = ttlMs > 0 ? this.#entryOf(user, id) : null;
@@ -337,12 +411,11 @@ export class SessionRecords {
       revision = await kv.put(key, value, { ttlMs, ...condition });
       if (entry !== null) await kv.expire(entry, ttlMs);
     } else await kv.delete(key, condition);
-    return { key, revision, user, cookie };
+    return { key, revision, user, cookie, generation };
   }
 
-  /** Sets the TTL of a session and its index entry. Returns false if the two may disagree afterwards. */
+  /** Sets the TTL of a session and its index entry. Returns false if the session has changed, or an entry is missing. */
   async #renew(kv: TextView, id: string, loaded: Version, ttlMs: number): Promise<boolean> {
-    if (this.#index === null) return kv.expire(loaded.key, ttlMs).then(() => true);
     const entry = this.#entryOf(loaded.user, id);
     const renewals = await Promise.all([
       kv.expire(loaded.key, ttlMs, { ifRevision: loaded.revision }).catch(ignoreConflict),
@@ -355,28 +428,34 @@ export class SessionRecords {
     return user === null ? null : (this.#index?.entriesOf(user).keyOf(id) ?? null);
   }
 
-  #changeTo(session: SessionData, ttlMs: number): Change {
-    const json = serializeSession(session);
+  #changeTo(session: S, ttlMs: number, generation: string | null): Change {
+    const json = serializeSession(withGeneration(session, generation));
     // `userOf` must see the same data when a session is saved as when it is loaded.
     const user = this.#index?.userOf(JSON.parse(json)) ?? null;
-    return { json, ttlMs, user, cookie: cookieSettingsOf(session) };
+    return { json, ttlMs, user, cookie: cookieSettingsOf(session), generation };
   }
 
   /** An invalid date, which an endless `maxAge` produces, is stored as null and therefore counts as no expiry. */
-  #ttlOf(session: SessionData): number {
+  #ttlOf(session: S): number {
     const ttlMs = new Date(session.cookie?.expires || Number.NaN).getTime() - Date.now();
     return limitTtl(Number.isNaN(ttlMs) ? this.#defaultTtlMs : ttlMs);
   }
 }
 
-/** Returns true if saving a loaded session would undo its deletion, or the logout of its user. */
-function wouldRestore(change: Change, loaded: Version, stored: Stored): boolean {
+/** Returns true if the key held a session of this generation. */
+function hasGeneration(id: string, version: Version, generation: string): boolean {
+  return version.cookie !== null && (version.generation ?? id) === generation;
+}
+
+/** Returns true if saving a loaded session would undo its deletion or regeneration, or the logout of its user. */
+function wouldRestore(id: string, change: Change, loaded: Version, stored: Stored<AnySession>): boolean {
   return (
-    stored.session === null || (change.user !== null && change.user === loaded.user && change.user !== stored.user)
+    !hasGeneration(id, stored, loaded.generation ?? id) ||
+    (change.user !== null && change.user === loaded.user && change.user !== stored.user)
   );
 }
 
-function deleteIfOf(user: string): (stored: Stored) => Change | null {
+function deleteIfOf(user: string): (stored: Stored<AnySession>) => Change | null {
   return (stored) => (stored.user === user ? DELETION : null);
 }
 
@@ -389,7 +468,7 @@ function ignoreConflict(error: KeyvalError): null {
 const LATENCY_MS_MAX = 1000;
 
 /** @throws KeyvalError KV_USAGE if JSON cannot represent the session. */
-function serializeSession(session: SessionData): string {
+export function serializeSession(session: object): string {
   try {
     return JSON.stringify(session);
   } catch (cause) {
@@ -401,8 +480,8 @@ function serializeSession(session: SessionData): string {
  * Returns the session with the expiry that its key's TTL implies, because `touch` renews only the TTL. Returns null for
  * an expired session, and for a value that is not a session: an error would lock the browser out until its cookie expires.
  */
-function parseSession(json: unknown, ttlMs: number | null): SessionData | null {
-  let session: SessionData | null;
+function parseSession<S extends AnySession>(json: unknown, ttlMs: number | null): S | null {
+  let session: S | null;
   try {
     session = JSON.parse(json as string);
   } catch {
@@ -416,7 +495,10 @@ function parseSession(json: unknown, ttlMs: number | null): SessionData | null {
   return (ttlMs ?? storedTtlMs) <= 0 ? null : session;
 }
 
-/** Returns a text that changes with every property of a session's cookie, except for the date of its expiry. */
-function cookieSettingsOf(session: SessionData): string {
-  return JSON.stringify(session.cookie ?? null, (name, value) => (name === 'expires' ? Boolean(value) : value));
+/** Returns a text that changes with every property of a session's cookie, except for the dates of its expiry. */
+function cookieSettingsOf(session: AnySession): string {
+  return JSON.stringify(session.cookie ?? null, (name, value) => {
+    if (name === 'originalExpires') return undefined;
+    return name === 'expires' ? Boolean(value) : value;
+  });
 }

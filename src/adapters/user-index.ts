@@ -7,7 +7,6 @@
  *
  * The tag is in the entry instead of the session's key, so that the session stays where released adapters read it.
  */
-import type { SessionData } from 'express-session';
 import { describeValue } from '../base/option-table.ts';
 import type { TextView } from '../client/client.ts';
 import { tagOf } from '../client/transactions/operations.ts';
@@ -20,13 +19,13 @@ const REVOCATION_TTL_MS = 3_600_000;
 
 type RevocationState = 'started' | 'done';
 
-export class UserIndex {
+export class UserIndex<S> {
   readonly #prefix: string;
   readonly #revocations: KeySpace;
-  readonly #userOf: (session: SessionData) => unknown;
+  readonly #userOf: (session: S) => unknown;
 
   /** @throws KeyvalError KV_USAGE if the braces of `prefix` would separate an entry from its session. */
-  constructor(prefix: string, userOf: (session: SessionData) => unknown) {
+  constructor(prefix: string, userOf: (session: S) => unknown) {
     this.#prefix = prefix;
     this.#revocations = new KeySpace(`${prefix}.revoked/`, KEEP_SUFFIX);
     this.#userOf = userOf;
@@ -37,7 +36,7 @@ export class UserIndex {
   }
 
   /** Returns the ID of a session's user as a string, or null if it has none. */
-  userOf(session: SessionData): string | null {
+  userOf(session: S): string | null {
     const user = this.#userOf(session) ?? null;
     return user === null ? null : toUserId(user, 'the result of userOf');
   }

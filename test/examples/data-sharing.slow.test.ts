@@ -70,6 +70,14 @@ test.serial('the express-session example counts the visits of a session', async 
   t.regex(await stop(t, run), /^port \d+\n$/);
 });
 
+test.serial('the Fastify example counts the hits of a session', async (t) => {
+  const run = start(t, 'adapters.md', 'session.hits');
+  const url = await urlOf(run);
+  const cookie = (await fetch(url)).headers.get('set-cookie') ?? '';
+  t.is(await (await fetch(url, { headers: { cookie } })).text(), 'hit 2');
+  t.regex(await stop(t, run), /^port \d+\n$/);
+});
+
 test.serial('the express-rate-limit example rejects the third request', async (t) => {
   const run = start(t, 'adapters.md', 'rateLimit(');
   const url = await urlOf(run);
