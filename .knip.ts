@@ -14,7 +14,7 @@ const root = {
   entry: [
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
-    'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
+    'src/adapters/{express-rate-limit,express-session,fastify-session,keyv,postgres,unstorage}.ts',
     'src/cli/{keyval,keyval-node}.ts',
     'src/ui/app.{tsx,css}',
     'src/{entry,cli/bin}/*.js',
@@ -23,7 +23,7 @@ const root = {
     // Threads and child processes that are started by a computed path.
     'src/cli/lock/end-job.ts',
     'test/tools/package/published-nodes-client.mjs',
-    'test/adapters/support/{express-app,keyv-suite}.ts',
+    'test/adapters/support/{buyer,express-app,keyv-suite}.ts',
     'test/{{http,redis}/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',
     'tools/bench/{*/*-bench,coordination/watchers,scale/holders,growth/growth,micro/micro}.ts',

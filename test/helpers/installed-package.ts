@@ -44,6 +44,12 @@ export function install(files: readonly string[]): string {
 export function addAdapterLibraries(app: string): void {
   linkPackages(app, ['express', 'express-rate-limit', 'express-session', 'keyv', 'keyv5', 'unstorage', 'zod']);
   linkPackages(app, ['@types/express', '@types/express-session']);
+  addFastifyAndPg(app);
+}
+
+/** Adds only Fastify, its plugins for sessions and the types of pg to an installation. */
+export function addFastifyAndPg(app: string): void {
+  linkPackages(app, ['fastify', '@fastify/cookie', '@fastify/session', '@types/pg']);
 }
 
 function linkPackages(app: string, names: readonly string[]): void {

@@ -7,7 +7,7 @@ import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
-import { addAdapterLibraries, installed, publishedFiles, root } from '../helpers/installed-package.ts';
+import { addAdapterLibraries, addFastifyAndPg, installed, publishedFiles, root } from '../helpers/installed-package.ts';
 
 const run = promisify(execFile);
 let files: string[] = [];
@@ -20,7 +20,7 @@ test.serial(
   'the published type declarations contain no internal member, node: import or design rule ID such as R22',
   (t) => {
     const types = files.filter((file) => file.startsWith('.dist/types/'));
-    t.is(types.filter((file) => !file.includes('/shared')).length, 16);
+    t.is(types.filter((file) => !file.includes('/shared')).length, 20);
     const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
     t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPQV]\d{1,2}\b.*/gm), null);
   },
@@ -207,6 +207,40 @@ test.serial(
     t.is(stdout, '');
   },
 );
+
+const fastifyProgram = `
+import session from '@fastify/session';
+import fastify from 'fastify';
+import type { Client } from 'keyval';
+import { KeyvalSessionStore } from 'keyval/fastify-session';
+import { fenced } from 'keyval/postgres';
+import type * as pg from 'pg';
+
+declare module 'fastify' {
+  interface Session { userId?: number }
+}
+
+export async function program(kv: Client, db: pg.Pool | pg.Client | pg.PoolClient): Promise<number | undefined> {
+  fastify().register(session, { secret: 's', store: new KeyvalSessionStore(kv, { userOf: ({ userId }) => userId }) });
+  await kv.semaphore('a', 2).withPermit((permit) => fenced(db, permit, () => 1, { idleTimeoutMs: 1 }));
+  // @ts-expect-error: a fence needs its full name
+  await fenced(db, { key: 'a', token: 1n }, () => 1);
+  const { rows } = await kv.lock(['a'], (group) => fenced(db, group, (sql) => sql.query<{ n: number }>('SELECT')));
+  return rows[0]?.n;
+}
+`;
+
+test.serial('the Fastify store and fenced compile and load without express-session and pg', async (t) => {
+  const app = installed(t, files);
+  addFastifyAndPg(app);
+  const sources = ['program.mts', 'program.cts'];
+  for (const name of sources) writeFileSync(join(app, name), fastifyProgram);
+  const compilerOptions = { strict: true, noEmit: true, module: 'nodenext', types: ['node'] };
+  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: sources }));
+  const compiler = join(root, 'node_modules', compilers.new);
+  t.is((await run(process.execPath, [compiler, '-p', app]).catch((error) => error)).stdout, '');
+  await t.notThrowsAsync(run(process.execPath, ['program.mts'], { cwd: app }));
+});
 
 const schemaProgram = `
 import type { Client, Namespace } from 'keyval';

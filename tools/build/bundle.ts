@@ -11,7 +11,7 @@ import { bindConstants } from './constants.ts';
 
 /** The entry points that applications import. */
 const LIBRARY =
-  /^(index|client|vine|testing\/index|adapters\/(express-rate-limit|express-session|keyv|unstorage))\.js$/;
+  /^(index|client|vine|testing\/index|adapters\/(express-rate-limit|express-session|fastify-session|keyv|postgres|unstorage))\.js$/;
 
 /** The package's entry points, its executables, and the scripts of its child processes and worker threads. */
 const ENTRIES: readonly RegExp[] = [LIBRARY, /^cli\/(keyval|keyval-node|lock\/end-job)\.js$/, /worker\.js$/];

@@ -15,7 +15,9 @@ const entries: Readonly<Record<string, string>> = {
   vine: 'vine',
   'express-rate-limit': 'adapters/express-rate-limit',
   'express-session': 'adapters/express-session',
+  'fastify-session': 'adapters/fastify-session',
   keyv: 'adapters/keyv',
+  postgres: 'adapters/postgres',
   unstorage: 'adapters/unstorage',
 };
 
