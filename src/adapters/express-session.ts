@@ -107,7 +107,7 @@ export class KeyvalSessionStore extends Store {
   override createSession(...[request, loaded]: Parameters<Store['createSession']>): Session & SessionData {
     if (request.res !== undefined && isOutdated(request.sessionID, loaded)) {
       request.sessionStore.generate(request);
-      return request.session;
+      return request.session as Session & SessionData;
     }
     const session = super.createSession(request, loaded);
     this.#records.trackCopy(loaded, session);

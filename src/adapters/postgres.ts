@@ -115,7 +115,7 @@ async function begin(session: PostgresSession, rows: readonly FenceRow[], option
       const results = (await session.client.query(statements)) as unknown as QueryResult[];
       return results.at(-1)?.rowCount === rows.length;
     } catch (error) {
-      const isMissing = sqlStateOf(error) === SqlState.undefinedTable && !hasCreatedTable;
+      const isMissing: boolean = sqlStateOf(error) === SqlState.undefinedTable && !hasCreatedTable;
       // Above READ COMMITTED, a transaction that has waited for its predecessor needs a new snapshot.
       const isOutdated = sqlStateOf(error) === SqlState.serializationFailure && attempt < ATTEMPTS_MAX;
       if (!(isMissing || isOutdated) || !(await session.rollBack())) throw explainPrivileges(error);
