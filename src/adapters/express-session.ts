@@ -35,11 +35,11 @@ export class KeyvalSessionStore extends Store {
   override get(id: string): Promise<SessionData | null>;
   override get(id: string, callback: Callback<SessionData | null>): void;
   override get(id: string, callback?: Callback<SessionData | null>): unknown {
-    const storeId = storeIdOf(id);
+    const named = parseCookieId(id);
     const check = (session: SessionData | null) => (session && isOutdated(id, session) ? null : session);
-    const found = this.#records.get(storeId);
+    const found = this.#records.get(named.id);
     // `all` and `sessionsOf` return plain IDs, so those find any generation, and `createSession` checks them.
-    return deliver(storeId === id ? found : found.then(check), callback);
+    return deliver(named.generation === undefined ? found : found.then(check), callback);
   }
 
   /**
@@ -51,8 +51,7 @@ export class KeyvalSessionStore extends Store {
   override set(id: string, session: SessionData, callback?: Callback): unknown {
     const release = holdResponse((session as { req?: Parameters<Store['regenerate']>[0] } | null)?.req?.res);
     const named = parseCookieId(id);
-    const generation = named.id === id ? undefined : named.generation;
-    return deliver(this.#records.set(named.id, session, generation).finally(release), callback);
+    return deliver(this.#records.set(named.id, session, named.generation).finally(release), callback);
   }
 
   /** Changes only the session's cookie and TTL, so it neither undoes a concurrent change nor restores a session. */
@@ -181,6 +180,6 @@ function storeIdOf(cookieId: string): string {
 
 /** Returns true if @fastify/session has regenerated the session since the cookie was issued. */
 function isOutdated(cookieId: string, session: SessionData): boolean {
-  const { id, generation } = parseCookieId(cookieId);
-  return (generationOf(session) ?? id) !== generation;
+  const { id, generation = id } = parseCookieId(cookieId);
+  return !Object.is(generationOf(session) ?? id, generation);
 }

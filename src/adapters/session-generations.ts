@@ -19,8 +19,11 @@ export function withGeneration(session: object, generation: string | null): obje
   return { ...session, [METADATA]: generation === null ? undefined : { generation } };
 }
 
-/** Splits the ID in a cookie, which express-session passes on unchanged even if @fastify/session has issued it. */
-export function parseCookieId(cookieId: string): { readonly id: string; readonly generation: string } {
+/**
+ * Splits the ID in a cookie that @fastify/session has issued, which express-session passes on unchanged. Any other ID is
+ * returned without a generation.
+ */
+export function parseCookieId(cookieId: string): { readonly id: string; readonly generation?: string } {
   if (typeof cookieId === 'string' && cookieId.startsWith(COOKIE_ID_PREFIX)) {
     try {
       const [id, generation] = JSON.parse(Buffer.from(cookieId.slice(COOKIE_ID_PREFIX.length), 'base64url').toString());
@@ -29,5 +32,5 @@ export function parseCookieId(cookieId: string): { readonly id: string; readonly
       // It is an ordinary ID that has the same start.
     }
   }
-  return { id: cookieId, generation: cookieId };
+  return { id: cookieId };
 }

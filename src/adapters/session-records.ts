@@ -444,7 +444,7 @@ export class SessionRecords<S extends AnySession> {
 
 /** Returns true if the key held a session of this generation. */
 function hasGeneration(id: string, version: Version, generation: string): boolean {
-  return version.cookie !== null && (version.generation ?? id) === generation;
+  return version.cookie !== null && Object.is(version.generation ?? id, generation);
 }
 
 /** Returns true if saving a loaded session would undo its deletion or regeneration, or the logout of its user. */
