@@ -87,7 +87,9 @@ export type Code =
   | 'KV_TLS'
   | 'KV_CROSS_PARTITION'
   | 'KV_LAGGING'
-  | 'KV_CALLBACK';
+  | 'KV_CALLBACK'
+  | 'KV_NOT_RECORDED'
+  | 'KV_NO_RESULT';
 
 /** Multiplies `Error.stackTraceLimit` for keyval's errors, because its own frames can use up the default. */
 const STACK_FACTOR = 3;
@@ -278,6 +280,20 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'A watch cannot catch up, because its keys change faster than it reads them.',
   ),
   KV_CALLBACK: row(40, false, 'unknown', error, "A background callback failed; see the warning's cause."),
+  KV_NOT_RECORDED: row(
+    41,
+    false,
+    'unknown',
+    error,
+    'The work of idempotent ran, but may not be recorded as done; the next call with its ID may run it again.',
+  ),
+  KV_NO_RESULT: row(
+    42,
+    false,
+    'unknown',
+    error,
+    'The work of idempotent is done and will not run again, but its result could not be stored.',
+  ),
 };
 
 /** @internal A fact about a class of errors, on which keyval bases a decision. */
@@ -362,6 +378,8 @@ const classOf: Readonly<Record<Code, readonly Trait[]>> = {
   KV_CROSS_PARTITION: classes.permanent,
   KV_LAGGING: classes.lagging,
   KV_CALLBACK: classes.permanent,
+  KV_NOT_RECORDED: classes.permanent,
+  KV_NO_RESULT: classes.permanent,
 };
 
 /** @internal Returns true if the class of `code` has `trait`. A code from outside this release of keyval has none. */
@@ -523,6 +541,10 @@ export type ErrorReason =
   | { readonly kind: 'restarted' }
   /** A replica has reached `--max-memory` or filled its arena. `problem` is the message without its advice. */
   | { readonly kind: 'full-replica'; readonly problem: string }
+  /** A write does not fit into its quota, which has at most `quotaBytesMax`. The message has rounded that size. */
+  | { readonly kind: 'quota'; readonly quotaBytesMax: number }
+  /** The write was applied in memory, but the store's database has rejected its row (S13). */
+  | { readonly kind: 'rejected-row' }
   /** An imported line has a JSON field that is not part of a row. */
   | { readonly kind: 'unknown-field'; readonly name: string }
   /** The `value` of an imported line is not a JSON string. */

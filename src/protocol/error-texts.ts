@@ -13,6 +13,8 @@ import { LEASE_MS_MAX, LEASE_MS_MIN, PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST }
 const TOO_EARLY = /^no lock is granted for another (\d+) s/;
 const LEASE_LIMIT = /^a lease of \d+ ms; \d+ to (\d+) are allowed/;
 const STORE_STALL = ' s behind (--store-mode through): ';
+const REJECTED_ROW = ' is in memory only, because the store rejected its row: ';
+const QUOTA_SIZE = /quota exceeded: the write does not fit into the ([\d.]+) MiB of /;
 const RESTARTED = 'KV_RESTARTED';
 /** Matches an error code that appears twice because the error message itself starts with the code. */
 const REPEATED_CODE = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
@@ -47,6 +49,11 @@ export function leaseRejectionText(leaseMs: number, limitMs: number): string {
 export function storeStallText(partition: number, lacking: readonly string[], ageMs: number, why: string): string {
   const whose = lacking.length === 0 ? '' : ` of ${lacking.join(', ')}`;
   return `partition ${partition}: the store${whose} is ${Math.round(ageMs / 1000)}${STORE_STALL}${why}`;
+}
+
+/** Returns the message for a write whose row the store's database has rejected (S13). */
+export function rejectedRowText(key: string, why: string): string {
+  return `'${key}'${REJECTED_ROW}${why}`;
 }
 
 /** Returns the `obstacle` of a node that has `count` replicas out of sync. */
@@ -127,6 +134,8 @@ export function receivedError(code: Code, message: string): KeyvalError {
 /** @internal Returns the reason that a node's message states, or undefined if its code is all that is known. */
 export function parseReason(code: Code, message: string): ErrorReason | undefined {
   if (code === 'KV_NO_QUORUM') return parseNoQuorum(message);
+  if (code === 'KV_OUT_OF_MEMORY') return parseQuota(message);
+  if (code === 'KV_AMBIGUOUS') return message.includes(REJECTED_ROW) ? { kind: 'rejected-row' } : undefined;
   if (code === 'KV_CONFIG_MISMATCH') return parseSameIdentity(message);
   return code === 'KV_BAD_REQUEST' ? parseBadRequest(message) : undefined;
 }
@@ -144,6 +153,12 @@ function parseNoQuorum(message: string): ErrorReason | undefined {
   if (message.endsWith(ARENA_ADVICE)) return { kind: 'full-replica', problem: message.slice(0, -ARENA_ADVICE.length) };
   if (!message.endsWith(FULL_REPLICA)) return undefined;
   return { kind: 'full-replica', problem: message.slice(0, -MEMORY_ADVICE.length) };
+}
+
+function parseQuota(message: string): ErrorReason | undefined {
+  const mebibytes = QUOTA_SIZE.exec(message)?.[1];
+  // The message rounds the size to two decimals.
+  return mebibytes === undefined ? undefined : { kind: 'quota', quotaBytesMax: (Number(mebibytes) + 0.005) * 2 ** 20 };
 }
 
 function parseSameIdentity(message: string): ErrorReason | undefined {

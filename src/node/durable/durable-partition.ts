@@ -12,6 +12,7 @@ import { type ChangeFlag, ChangeTracker } from '../../keyspace/change-tracker.ts
 import type { KeyRange } from '../../keyspace/key-range.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
+import { rejectedRowText } from '../../protocol/error-texts.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind } from '../../protocol/operations.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
@@ -192,7 +193,7 @@ export class DurablePartition {
     this.#refused = rows;
     this.#rejectionTexts.clear();
     for (const { key, reason } of rows) {
-      const text = `'${displayKey(key)}' is in memory only, because the store rejected its row: ${reason}`;
+      const text = rejectedRowText(displayKey(key), reason);
       this.#rejectionTexts.set(keyHashOf(key, 0, key.length), text);
     }
   }
