@@ -67,8 +67,11 @@ export class LockCall<V> {
     }
   }
 
-  /** Acquires the locks, runs `callback`, releases the locks, and returns the callback's result. */
-  async run<T>(callback: (lock: never) => Promise<T> | T): Promise<T> {
+  /**
+   * Acquires the locks, runs `callback`, releases the locks, and returns the callback's result.
+   * @param isJob True if a shutdown must signal the callback as late as it can.
+   */
+  async run<T>(callback: (lock: never) => Promise<T> | T, isJob = false): Promise<T> {
     const { flows, drain } = this.#core;
     // `using` would make this frequent call measurably slower.
     let lock: Lock<V> | LockGroup<V> | undefined;
@@ -78,7 +81,7 @@ export class LockCall<V> {
       lock = await this.#take();
       this.#warning?.cancel();
       body = flows.contextUnder(lock, this.claim as FlowClaim);
-      running = drain.enter(lock instanceof LockGroup ? lock.locks : [lock]);
+      running = drain.enter(lock instanceof LockGroup ? lock.locks : [lock], isJob);
       const result = await running.run(() => callback(lock as never), body);
       lock.throwIfLost(); // It is not an error if the callback released the lock itself.
       return result;

@@ -203,6 +203,11 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return this;
   }
 
+  /** @internal The undecoded value at the time of the grant, or null if it could not be read or was not fetched. */
+  get content(): Content | null {
+    return this.#content instanceof KeyvalError ? null : this.#content;
+  }
+
   /** @internal The session that holds the lock. */
   get host(): LockHost<V, Input> {
     return this.#host;
