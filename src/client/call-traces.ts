@@ -44,7 +44,7 @@ const CLIENT: Kind = [
   '',
   `get getEntry getMany put set delete deleteMany getAndDelete cas incr expire touch digest locate deletePrefix clear
    publish subscribe mirror lock tryLock register lead oncePer cached schedule distribute getEntryUnordered
-   rollback`,
+   rollback idempotent`,
   'batch atomic transaction load ping status connections close drain',
 ];
 const ADMIN = `views members partitions transfer changeSettings removeMember loadFromStore recover locks

@@ -85,6 +85,7 @@ import { CallScope } from './recipes/call-scope.ts';
 import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from './recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './recipes/election.ts';
 import { clientValues, type EphemeralValues } from './recipes/ephemeral-values.ts';
+import { type IdempotentOptions, type IdempotentRun, idempotent, type Jsonified } from './recipes/idempotent.ts';
 import { Latch, type LatchOptions } from './recipes/latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from './recipes/once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from './recipes/rate-limiter.ts';
@@ -1364,6 +1365,27 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
+   * Runs `work` once for an ID, and returns its result to every call with that ID for `ttlMs`. A concurrent duplicate
+   * waits, and takes over if the work throws or its process dies. The result is stored as JSON, whatever the codec is,
+   * and the first caller also gets the stored form. It may be undefined.
+   * @throws KeyvalError KV_CONFLICT if the ID was used with another `fingerprint`; KV_LOCK_BUSY if `waitMs` elapses;
+   *   KV_NO_RESULT if the work is done but its result could not be stored; KV_NOT_RECORDED if the work ran but may run
+   *   again; before the work, the errors of `lock` and `put`. An error thrown by `work` is rethrown.
+   * @example
+   * ```ts
+   * const orders = kv.namespace('orders/');
+   * const receipt = await orders.idempotent('request-41', { ttlMs: 86_400_000 }, () => compute());
+   * ```
+   */
+  idempotent<T>(
+    id: string,
+    options: IdempotentOptions,
+    work: (run: IdempotentRun) => PromiseLike<T> | T,
+  ): Promise<Jsonified<T>> {
+    return idempotent(this.namespaceHost, '', id, options, work);
+  }
+
+  /**
    * The eventually consistent map that the nodes share by gossip, along with its elections. It is separate from the
    * cluster's keys. It is created on first access and closed together with the client.
    * @example
@@ -1540,8 +1562,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * all callbacks and the earlier requests finish. Until then, leases are renewed and calls still work. It then releases
    * the locks, which report a loss, and later calls fail with KV_CLOSED.
    *
-   * It signals the callbacks of `schedule`, `oncePer`, `withPermit` and Web Locks as late as {@link Client.drain} does.
-   * Until then, they may take further locks, and count as done if they return. Other new locks need `allowNestedLocks`.
+   * It signals the callbacks of `schedule`, `oncePer`, `idempotent`, `withPermit` and Web Locks as late as
+   * {@link Client.drain} does. Until then, they may take further locks, and count as done if they return. Other new locks
+   * need `allowNestedLocks`.
    *
    * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback
    * that is still running by then loses its lock with its lock-delay. A callback that awaits this call continues when

@@ -47,8 +47,8 @@ class RunningCalls extends Bag<RunningCall> {
 
 /**
  * A call that `close` waits for until it is disposed, with the locks that its callback holds. A job is a call of
- * `schedule`, `oncePer`, `withPermit` or Web Locks. It counts as interrupted if it returns after its signal has aborted,
- * so a shutdown signals it late.
+ * `schedule`, `oncePer`, `idempotent`, `withPermit` or Web Locks. Its signal can cause it to be repeated, so a shutdown
+ * signals it late.
  */
 export class RunningCall implements Disposable {
   /** Empty after the call has ended. A lock refers to its caller, so a chain of calls would otherwise retain them all. */

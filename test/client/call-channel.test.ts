@@ -60,6 +60,21 @@ test.serial(
   },
 );
 
+test.serial('the tracing channel publishes idempotent as one span, with the calls of its work inside', async (t) => {
+  const { address } = await readyNode(t);
+  const ended: unknown[] = [];
+  tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
+  await using kv = await connect(address);
+  await kv.namespace('p/').idempotent('id', { ttlMs: 60_000 }, () => kv.get('key'));
+  await kv.idempotent('p/id', { ttlMs: 60_000 }, () => t.fail());
+  t.is(ended.length, 4);
+  t.like(ended.slice(1), [
+    { name: 'get', parent: 'idempotent' },
+    { name: 'idempotent', key: 'p/id' },
+    { name: 'idempotent', key: 'p/id' },
+  ]);
+});
+
 test.serial("with traceCalls, a batch's errors include the caller even if the channel has subscribers", async (t) => {
   tracingChannel('keyval:call').asyncEnd.subscribe(() => undefined);
   await using kv = await connect((await readyNode(t)).address, { traceCalls: true });

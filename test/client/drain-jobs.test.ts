@@ -25,6 +25,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   namespace: (kv, callback) => kv.namespace('n/').lock('a', callback),
   'another lease': (kv, callback) => kv.lock('lease', { leaseMs: 500 }, callback),
   oncePer: (kv, callback) => kv.oncePer('once', { periodMs: 1 }, callback),
+  idempotent: (kv, callback) => kv.idempotent('id', { ttlMs: 1 }, callback),
 };
 const GRACEFUL = { timeoutMs: 15_000, allowNestedLocks: true };
 const MINUTE = { ttlMs: 60_000 };

@@ -80,6 +80,7 @@ const common: Parameters<typeof handles<Namespace>>[2] = {
   lead: (kv, o, key) => kv.lead(key, { value: 'v', ...signalOf(o) }, nothing),
   leaders: (kv, o, key) => first(kv.leaders(key, o)),
   oncePer: (kv, o, key) => kv.oncePer(key, { periodMs: 60_000, ...signalOf(o) }, nothing),
+  idempotent: (kv, o, key) => kv.idempotent(key, { ttlMs: 1000, ...o }, nothing),
   cached: (kv, o, key) => kv.cached(key, { ttlMs: 1000, ...o }, () => 'v'),
   schedule: (kv, o, key) => untilRun(o, (signal, stop) => kv.schedule(key, { everyMs: 100, signal }, stop)),
   distribute: (kv, o, key) => untilRun(o, (signal, stop) => kv.distribute(key, ['a'], { signal }, stop)),

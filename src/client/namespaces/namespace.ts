@@ -35,6 +35,7 @@ import type { CachedOptionsFor } from '../recipes/cached-options.ts';
 import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from '../recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '../recipes/election.ts';
 import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
+import { type IdempotentOptions, type IdempotentRun, idempotent, type Jsonified } from '../recipes/idempotent.ts';
 import { Latch, type LatchOptions } from '../recipes/latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from '../recipes/once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from '../recipes/rate-limiter.ts';
@@ -498,6 +499,15 @@ export class Namespace<V = string, Input = V> {
   async oncePer(name: string, options: OncePerOptions, body: (run: PeriodRun) => unknown): Promise<boolean> {
     const fullName = this.#scope.nameOf('oncePer', name);
     return oncePer(this.#host.core, this.#host.client.text, fullName, options, body, name);
+  }
+
+  /** Runs `work` once for an ID, and returns its result. The codec and schema do not apply. See `Client.idempotent`. */
+  async idempotent<T>(
+    id: string,
+    options: IdempotentOptions,
+    work: (run: IdempotentRun) => PromiseLike<T> | T,
+  ): Promise<Jsonified<T>> {
+    return await idempotent(this.#host, this.#scope.textPrefix('idempotent'), id, options, work);
   }
 
   /** Returns the semaphore with this name, which has `limit` permits. See `Client.semaphore`. */

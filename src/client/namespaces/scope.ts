@@ -105,7 +105,12 @@ export class Scope<V> {
    */
   nameOf(call: string, name: string): string {
     requireName(call, name);
-    if (isUtf8(this.#prefixBytes)) return utf8.decode(this.#prefixBytes) + name;
+    return this.textPrefix(call) + name;
+  }
+
+  /** @throws KeyvalError KV_USAGE if the prefix is not text. */
+  textPrefix(call: string): string {
+    if (isUtf8(this.#prefixBytes)) return utf8.decode(this.#prefixBytes);
     throw usage(`${call}: the prefix ${formatKey(this.prefix)} is not UTF-8; use a namespace with a text prefix`);
   }
 

@@ -39,6 +39,7 @@ const CALLS: Record<string, (a: Client, b: Client) => Promise<unknown>> = {
   barrier: (...all) => Promise.all(all.map((kv) => kv.barrier('b', 2).wait())),
   latch: (a, b) => Promise.all([a.latch('l', 1).wait(), b.latch('l', 1).countDown('b')]),
   oncePer: (...all) => Promise.all(all.map((kv) => kv.oncePer('o', { periodMs: 1000 }, ignore))),
+  idempotent: (...all) => Promise.all(all.map((kv) => kv.idempotent('i', { ttlMs: 1000 }, ignore))),
   cached: (...all) => Promise.all(all.map((kv) => kv.cached('c', { ttlMs: 1000 }, () => 'v'))),
   'a status query': (a) => Promise.all([a.status(), a.ping(), a.connections(), a.locate('k')]),
   'a listing': (a) =>
