@@ -67,6 +67,7 @@ export { Barrier, type BarrierWaitOptions } from './client/recipes/barrier.ts';
 export type { CachedOptions, CachedOptionsFor } from './client/recipes/cached-options.ts';
 export type { DistributedItems, DistributeOptions, ItemCallback, Ownership } from './client/recipes/distribute.ts';
 export type { Leader, Leadership, LeadOptions } from './client/recipes/election.ts';
+export type { IdempotentOptions, IdempotentRun, Jsonified } from './client/recipes/idempotent.ts';
 export { Latch, type LatchOptions, type LatchWaitOptions } from './client/recipes/latch.ts';
 export type { OncePerOptions, PeriodRun } from './client/recipes/once-per.ts';
 export {
