@@ -201,7 +201,10 @@ export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
     for (const sinceMs = this.nowMs; ;) {
       this.throwIfFailed();
       try {
-        return largeValues.complete(event, await this.#readLargeValue(event), this.#codec);
+        const entry = await this.#readLargeValue(event);
+        const complete = largeValues.complete(event, entry, this.#codec);
+        const isRecord = complete && entry && !this.isRaw && isOwnRecord(event, entry.value, this.#prefixBytes);
+        return isRecord ? deletionOf({ ...event, revision: complete.revision }) : complete;
       } catch (error) {
         yield* this.#onReadFailed(error as KeyvalError, sinceMs);
       }
@@ -353,9 +356,9 @@ export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
     if (value !== null && isMarker(value))
       return event.cause === 'list' || PLACEHOLDER.equals(value) ? null : deletionOf(event);
     if (!mayBeOwnRecord(key)) return event;
-    const { range, codec } = this.parts;
-    const prefixBytes = range.isPrefix ? range.bytes.length : Number.POSITIVE_INFINITY;
-    const isRecordByKey = isOwnRecord(event, null, prefixBytes);
+    const { codec } = this.parts;
+    const prefixBytes = this.#prefixBytes;
+    const isRecordByKey = isOwnRecord(event, null, prefixBytes, codec !== null);
     if (isRecordByKey === false) return event;
     if (isRecordByKey || codec === null) return null;
     if (hasLargeValue(event) || isOwnRecord(event, value, prefixBytes) === false) {
@@ -364,6 +367,11 @@ export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
     }
     if (event.type === 'put') return this.#lookalikes.delete(key) ? deletionOf(event) : null;
     return this.#lookalikes.delete(key) || this.#isResumed ? event : null;
+  }
+
+  get #prefixBytes(): number {
+    const { range } = this.parts;
+    return range.isPrefix ? range.bytes.length : Number.POSITIVE_INFINITY;
   }
 
   #decode(event: StoredEvent): WatchEvent<V> {
@@ -403,7 +411,7 @@ function rangeOf({ key, prefix }: WatchOptions): WatchRange {
   return { isPrefix: key === undefined, bytes: bytesOfPrefix(given) };
 }
 
-function deletionOf(event: StoredEvent): StoredEvent {
+function deletionOf<T>(event: WatchEvent<T>): WatchEvent<T> {
   return { ...event, type: 'delete', value: null, size: null, cause: 'delete' };
 }
 
