@@ -1,6 +1,5 @@
 /** Runs the functions of the guide's examples in the test's process, with a client and services that the test provides. */
 import { stripTypeScriptTypes } from 'node:module';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../../src/index.ts';
 import { codeBlocks } from '../../helpers/manual.ts';
 
@@ -16,7 +15,7 @@ function findDeclarations(page: string, name: string): string {
 
 function evaluate<T>(declarations: string, name: string, kv: Client, services: object): T {
   const body = `${declarations}\n({ ${Object.keys(services)} } = services);\nreturn ${name};`;
-  const scope = { kv, KeyvalError, sleep, console, services };
+  const scope = { kv, KeyvalError, console, services };
   return new Function(...Object.keys(scope), body)(...Object.values(scope));
 }
 

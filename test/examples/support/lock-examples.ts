@@ -135,13 +135,6 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     result: { '{shop}/tours/north': /^Ada drives van 7$/ },
   },
   {
-    page: 'docs/guide/locks.md',
-    marker: 'getAccessToken',
-    locks: ['oauth/ada'],
-    writes: 3,
-    result: { 'oauth/ada': /"refresh":"refresh-2"/ },
-  },
-  {
     page: 'docs/guide/idempotency.md',
     marker: 'handleWebhook',
     locks: ['webhooks/evt_abc/.keep'],
@@ -222,7 +215,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
  * OpenTelemetry.
  */
 export const TAKES_LOCK: RegExp =
-  /(?<!\b(?:app|provider))\.(?:lock|tryLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
+  /(?<!\b(?:app|provider))\.(?:lock|tryLock|register|semaphore|lead|oncePer)\(|\bwebhooks\.idempotent\(|\bkeyval lock |\/lock\//;
 
 /**
  * Returns every lock example of the manual. In a list of independent commands, each line is an example. A unit test is
