@@ -21,6 +21,7 @@ type Step = () => Promise<void>;
 
 interface Example {
   readonly name: string;
+  /** The start of the name of the example's key. */
   readonly key: string;
   /** The key's value before the example runs. */
   readonly initial?: string;
@@ -64,8 +65,8 @@ const EXAMPLES: readonly Example[] = [
   },
   {
     name: 'billing',
-    key: '{shop}/billed-until',
-    done: /^\d{4}-/,
+    key: '{shop}/billed/',
+    done: /^done$/,
     run(kv, billCustomers) {
       const due = new Date(Date.now() + 3000);
       const cron = `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} * * *`;
@@ -134,7 +135,8 @@ for (const [condition, prepare, { serial }] of [
         t.is(steps, moment === 'before' ? 0 : 1);
 
         await outage.end(other);
-        await until(async () => done.test((await other.get(key).catch(() => null)) ?? ''), WAIT);
+        const read = (): Promise<unknown[]> => Array.fromAsync(other.text.scan({ prefix: key }), ({ value }) => value);
+        await until(async () => done.test(`${await read().catch(() => '')}`), WAIT);
         await kv.drain();
         await running;
         t.is(steps, 1);

@@ -47,7 +47,7 @@ async function valuesBelow(kv: Client, prefix: string): Promise<(string | null)[
 
 for (const [marker, key, value] of [
   ["schedule('report'", '{shop}/reports/latest', 'sales'],
-  ["schedule('billing'", '{shop}/billed-until', '2030-01-15T01:30:00.000Z'],
+  ["schedule('billing'", '{shop}/billed/2030-01-15T01:30:00.000Z/.keep', 'done'],
 ] as const) {
   test.serial(`the nightly schedule example writes ${key} at 02:30 in Berlin`, async (t) => {
     await using cluster = await testCluster({ now: new Date('2030-01-15T01:29:00Z'), callbackWaitMs: 60_000 });

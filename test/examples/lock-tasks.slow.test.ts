@@ -35,10 +35,9 @@ test('the webhook example ships once for concurrent and late duplicates, and doe
   await cluster.advance(1000);
   t.is(warehouse.calls.length, 2);
   for (const call of warehouse.calls) call.resolve(undefined);
-  t.deepEqual((await duplicates).sort(), ['duplicate', 'duplicate', 'duplicate', 'processed']);
-  t.is(await other, 'processed');
+  await Promise.all([duplicates, other]);
   await cluster.advance(6 * DAY_MS);
-  t.is(await deliver(second, warehouse), 'duplicate');
+  await deliver(second, warehouse);
   t.is(warehouse.calls.length, 2);
 });
 
@@ -53,8 +52,9 @@ test('the webhook example reports a failed handler, and a waiting duplicate does
   await t.throwsAsync(failed, { message: 'the warehouse is down' });
   await cluster.advance(0);
   warehouse.calls[1]?.resolve(undefined);
-  t.is(await duplicate, 'processed');
-  t.is(await deliver(first, warehouse), 'duplicate');
+  await duplicate;
+  await deliver(first, warehouse);
+  t.is(warehouse.calls.length, 2);
 });
 
 test('the webhook example acknowledges no duplicate of unfinished work, and repeats that work after a crash', async (t) => {
@@ -68,7 +68,8 @@ test('the webhook example acknowledges no duplicate of unfinished work, and repe
   const retry = deliver(second, warehouse);
   await cluster.advance(0);
   warehouse.calls[1]?.resolve(undefined);
-  t.is(await retry, 'processed');
+  await retry;
+  t.is(warehouse.calls.length, 2);
 });
 
 const EXPIRED = JSON.stringify({ access: 'a1', refresh: 'r1', expiresAt: 0 });
@@ -122,10 +123,26 @@ test('the token example fails with KV_LOCK_BUSY, and sends no refresh token, if 
   const { cluster, first, second } = await setUp(t);
   const provider = new Service();
   await first.put('oauth/ada', EXPIRED);
-  await first.lock('oauth/ada');
-  const calls = [getToken(second, provider), load('locks.md', 'onSignIn', second)('ada', FRESH)];
-  await Promise.all([...calls.map((call) => t.throwsAsync(call, { code: 'KV_LOCK_BUSY' })), cluster.advance(31_000)]);
+  await first.lock('oauth-refreshes/ada/0/.keep');
+  await Promise.all([t.throwsAsync(getToken(second, provider), { code: 'KV_LOCK_BUSY' }), cluster.advance(31_000)]);
   t.is(provider.calls.length, 0);
+});
+
+test('the token example does not overwrite a sign-in during the refresh', async (t) => {
+  const { first } = await setUp(t);
+  await first.put('oauth/ada', EXPIRED);
+  const signedIn = JSON.stringify({ ...FRESH, refresh: 'r3' });
+  const requestTokens = (): Promise<object> => first.put('oauth/ada', signedIn).then(() => FRESH);
+  await load('locks.md', 'getAccessToken', first, { requestTokens })('ada');
+  t.is(await first.get('oauth/ada'), signedIn);
+});
+
+test('the token example continues from recorded tokens that were never stored and have expired', async (t) => {
+  const { first } = await setUp(t);
+  await first.put('oauth/ada', EXPIRED);
+  await first.idempotent('oauth-refreshes/ada/0', { ttlMs: DAY_MS }, () => ({ ...FRESH, expiresAt: 1 }));
+  const requestTokens = async (refresh: string): Promise<object> => ({ ...FRESH, access: `for ${refresh}` });
+  t.is(await load('locks.md', 'getAccessToken', first, { requestTokens })('ada'), 'for r2');
 });
 
 test('after a crash during a refresh, the token example tries the same refresh token again', async (t) => {
@@ -165,7 +182,7 @@ test('the billing example waits for its busy lock, and another process bills aga
     bank.calls.map(({ input }) => input),
     [occurrence, occurrence],
   );
-  t.is(await second.get('{shop}/billed-until'), occurrence);
+  t.is(await second.get(`{shop}/billed/${occurrence}/.keep`), 'done');
 });
 
 test('the checkout example responds with 409 if the cart stays locked', async (t) => {
