@@ -26,6 +26,7 @@ import { durabilityTool, runDurability } from './scenarios/durability.ts';
 import { runFaults } from './scenarios/faults.ts';
 import { fullClusterTool, runFullCluster } from './scenarios/full-cluster.ts';
 import { fullDiskTool, runFullDisk } from './scenarios/full-disk.ts';
+import { idempotentTool, runIdempotent } from './scenarios/idempotent.ts';
 import { lockJobsTool, runLockJobs } from './scenarios/lock-jobs.ts';
 import { runLocks } from './scenarios/locks.ts';
 import { runMemory } from './scenarios/memory.ts';
@@ -115,6 +116,7 @@ async function runSelected(options: ChaosOptions, operands: readonly string[]): 
 if (process.argv[2] === 'durability') await runAlone(durabilityTool, runDurability);
 else if (process.argv[2] === 'full-cluster') await runAlone(fullClusterTool, runFullCluster);
 else if (process.argv[2] === 'full-disk') await runAlone(fullDiskTool, runFullDisk);
+else if (process.argv[2] === 'idempotent') await runAlone(idempotentTool, runIdempotent);
 else if (process.argv[2] === 'lock-jobs') await runAlone(lockJobsTool, runLockJobs);
 else if (process.argv[2] === 'sick') await runAlone(sickTool, runSick);
 else if (process.argv[2] === 'zone-outages') await runAlone(zoneOutagesTool, runZoneOutages);

@@ -24,6 +24,7 @@ const SEPARATE_SCENARIOS: readonly string[] = [
   'durability',
   'full-cluster',
   'full-disk',
+  'idempotent',
   'lock-jobs',
   'sick',
   'zone-outages',
@@ -78,6 +79,7 @@ Scenarios that run alone, without proxies. Name one as the first argument, and a
   durability     kills or stops all nodes under load, and checks the data in their durable store
   full-cluster   restarts, replaces and backs up nodes at their memory limit, or overfills a cache
   full-disk      fills the disks of the nodes under load, with a failover or a restart
+  idempotent     delivers duplicates to kv.idempotent through kills, a full quota and a store outage
   lock-jobs      interrupts jobs that run under keyval lock; two jobs must never overlap
   sick           makes a node, its disk or the network slow or unreliable; the cluster must keep serving
   zone-outages   pauses and kills the zones of a nearly full cluster, which must return to normal each time

@@ -162,7 +162,7 @@ scenario(
       for (const { node } of c.seats) node?.context.access.replace({ users });
     };
     allow(['a', 'w', 'l']);
-    const kv = c.sim.addClient({ user: 'anna', password: 'password' }).client;
+    const kv = c.sim.addClient({ user: 'anna', password: 'password' }).client.on('warning', () => undefined);
     for (const id of ['r', 'w', 'l']) await t.throwsAsync(kv.idempotent(id, HOUR, repeated), { code: 'KV_FORBIDDEN' });
     t.is(await kv.idempotent('a1', HOUR, () => 1), 1);
     await t.throwsAsync(
