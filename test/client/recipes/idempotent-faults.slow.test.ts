@@ -13,7 +13,7 @@ import { SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../../nod
 const HOUR = { ttlMs: 3_600_000 };
 const APP = 'app/';
 const RESULT = 'r'.repeat(2000);
-const repeated = (): never => {
+const repeated = (): unknown => {
   throw new Error('the work was repeated');
 };
 
@@ -87,7 +87,7 @@ for (const [limit, bytes, message] of [
 ] as const) {
   scenario(`a result that exceeds ${limit} is dropped without a wait, and the work is done`, {}, async (t, c) => {
     await setQuota(c, MIB);
-    const call = (work: () => string) => c.client.idempotent(`${APP}id`, HOUR, work);
+    const call = (work: () => unknown) => c.client.idempotent(`${APP}id`, HOUR, work);
     await t.throwsAsync(
       call(() => 'x'.repeat(bytes)),
       { code: 'KV_NO_RESULT', message },

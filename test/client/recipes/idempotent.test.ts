@@ -7,7 +7,7 @@ import { type TestCluster, testCluster } from '../../../src/testing/index.ts';
 
 const HOUR = { ttlMs: 3_600_000 };
 const never = (): Promise<never> => new Promise(() => undefined);
-const fail = (): never => {
+const fail = (): unknown => {
   throw new Error('the work has failed');
 };
 const FAILED = { message: 'the work has failed' };
