@@ -264,7 +264,7 @@ test('IDs may contain any text, and an invalid call fails before its work', asyn
 
 test('a codec and a schema do not apply to results, and listings and mirrors omit the records', async (t) => {
   const { cluster, a } = await setUp(t);
-  const odd = await cluster.client({ codec: { encode: fail, decode: fail }, reads: 'cached' });
+  const odd = await cluster.client({ codec: { encode: fail as () => never, decode: fail }, reads: 'cached' });
   const numbers = a.namespace('n/', { codec: 'json', schema: z.number() });
   await numbers.put('own/.keep', 1);
   await using early = await numbers.mirror('');
