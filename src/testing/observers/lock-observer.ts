@@ -3,9 +3,8 @@
  * a session (L3), concurrent holders have compatible modes (L7), and ephemeral keys have an exclusive holder (C19).
  */
 import { isCompatible } from '../../base/lock-mode.ts';
+import { bytesToText } from '../../base/raw-text.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
-
-const NAME = new TextDecoder();
 
 export class LockObserver {
   readonly #fail: (rule: string, text: string) => void;
@@ -26,7 +25,7 @@ export class LockObserver {
     for (let slot = locks.next(0); slot >= 0; slot = locks.next(slot + 1)) {
       const bytes = new Uint8Array(locks.keyLength(slot));
       locks.copyKey(slot, bytes, 0);
-      const key = NAME.decode(bytes);
+      const key = bytesToText(bytes);
       this.#checkTokens(locks, slot, key);
       this.#checkModes(locks, slot, key);
       const keySlot = unheld > 0 && locks.isHeldExclusively(slot) ? keys.find(bytes, 0, bytes.length) : -1;
