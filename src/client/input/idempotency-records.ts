@@ -4,6 +4,7 @@
  * a result is just `done`, which programs that lock the key themselves also write and recognize.
  */
 import { hash } from 'node:crypto';
+import type { Codec } from './codecs.ts';
 
 export interface IdempotencyRecord {
   /**
@@ -45,10 +46,16 @@ export function decodeRecord(value: Uint8Array): IdempotencyRecord | null {
   return { state: state as IdempotencyRecord['state'], hash: found, result };
 }
 
-/** Returns true if `encodeRecord` can have produced this value. */
-export function isIdempotencyRecord(value: Uint8Array): boolean {
+/** Returns true if `encodeRecord` can have produced this value, and an application with `codec` has not. */
+export function isIdempotencyRecord(value: Uint8Array, codec: Codec<unknown>): boolean {
   const start = startOf(value);
-  return start === DONE || HEAD.test(start);
+  if (start !== DONE) return HEAD.test(start);
+  try {
+    codec.decode(value, 0, value.length);
+    return false;
+  } catch {
+    return true;
+  }
 }
 
 function startOf(value: Uint8Array): string {

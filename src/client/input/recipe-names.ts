@@ -14,6 +14,7 @@ import {
 } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { bufferCodec, type Codec } from './codecs.ts';
 import { isIdempotencyRecord } from './idempotency-records.ts';
 import { rejectOversizedKey } from './key-buffer.ts';
 import { formatKey } from './key-in-errors.ts';
@@ -151,19 +152,19 @@ export function stateKey(name: string, state: StateName, id = ''): string {
  * Returns whether a key and its value have the form of one of keyval's own records, which a listing of the prefix with
  * `prefixBytes` bytes omits. That is never so if the prefix itself names such records, as `NAME/rate/` does. Returns
  * null if the value decides and `value` is null.
- * @param hasValues False if the listing has no values. It then shows the records of `idempotent`, because any key with
+ * @param codec The listing's codec, or null if it has no values. It then shows the records of `idempotent`, because any key with
  *   `KEEP_SUFFIX` could be one.
  */
 export function isOwnRecord(
   { key, keyBytes }: { readonly key: string; readonly keyBytes: Uint8Array },
   value: Uint8Array | null,
   prefixBytes: number,
-  hasValues = true,
+  codec: Codec<unknown> | null = bufferCodec,
 ): boolean | null {
   const form = recordFormOf(key, keyBytes);
   if (prefixBytes >= (form === null ? keyBytes.length : Buffer.byteLength(form.folder))) return false;
-  const mayBeIdempotent = hasValues && key.endsWith(KEEP_SUFFIX);
-  if (mayBeIdempotent && value !== null && isIdempotencyRecord(value)) return true;
+  const mayBeIdempotent = codec !== null && key.endsWith(KEEP_SUFFIX);
+  if (mayBeIdempotent && value !== null && isIdempotencyRecord(value, codec)) return true;
   if (form === null) return mayBeIdempotent && value === null ? null : false;
   if (form.value === null) return true;
   if (value === null) return null;

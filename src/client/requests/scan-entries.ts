@@ -88,7 +88,7 @@ export function readEntries<V>(
     if (prefixBytes !== null) {
       if (included && isMarker(body, keyEnd, at)) isHidden = true;
       else if (mayBeOwnRecord(entry.key))
-        isHidden = isOwnRecord(entry, included ? body.subarray(keyEnd, at) : null, prefixBytes, values);
+        isHidden = isOwnRecord(entry, included ? body.subarray(keyEnd, at) : null, prefixBytes, values ? codec : null);
       if (isHidden !== false) Object.assign(entry, { isHidden });
     }
     try {

@@ -356,12 +356,12 @@ export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
     if (value !== null && isMarker(value))
       return event.cause === 'list' || PLACEHOLDER.equals(value) ? null : deletionOf(event);
     if (!mayBeOwnRecord(key)) return event;
-    const { codec } = this.parts;
+    const codec = this.parts.codec && this.#codec;
     const prefixBytes = this.#prefixBytes;
-    const isRecordByKey = isOwnRecord(event, null, prefixBytes, codec !== null);
+    const isRecordByKey = isOwnRecord(event, null, prefixBytes, codec);
     if (isRecordByKey === false) return event;
     if (isRecordByKey || codec === null) return null;
-    if (hasLargeValue(event) || isOwnRecord(event, value, prefixBytes) === false) {
+    if (hasLargeValue(event) || isOwnRecord(event, value, prefixBytes, codec) === false) {
       this.#lookalikes.add(key);
       return event;
     }
