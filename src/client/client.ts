@@ -533,7 +533,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return runBatch<V, V>(this, operations, options);
   }
 
-  /** @internal Sends a RATE or RSRV request, and returns the body of its reply. */
+  /** @internal Sends a rate limiter's RATE, RSRV or ATOM request, and returns the body of its reply. */
   rate(opcode: number, key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array> {
     return new Promise<unknown>((resolve, reject) => {
       const operation = new Operation(opcode, key, payload, this.#requester.deadline(options), resolve, reject);
