@@ -56,7 +56,10 @@ test.serial('all three interfaces need read for peek, and read and write for the
         `${user} ${action}`,
       );
     }
-    if (user === 'narrow') await t.notThrowsAsync(limiter.reset('a'));
+    if (user === 'reader') await t.throwsAsync(limiter.reset('a'), { code: 'KV_FORBIDDEN' });
+    if (user !== 'narrow') continue;
+    await limiter.reset('a');
+    t.like(await limiter.peek('a'), { remaining: 10 });
   }
 });
 

@@ -46,6 +46,17 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     t.deepEqual([await redis('PEEK'), (await http('action=peek')).remaining], [[1, 1, 0], 1]);
   });
 
+  test(`${algorithm}: a gateway refunds nothing for a receipt from before a client's reset`, async (t) => {
+    const { kv, call, request } = await setUp(t);
+    const http = async (query: string) =>
+      (await request(`POST /limits/reset?id=a&${QUERY}&algorithm=${algorithm}&${query}`)).json;
+    const [ofRedis, ofHttp] = [await call(`reset a ${rate} COST 4 RESERVE`), await http('action=reserve&cost=4')];
+    await kv.rateLimiter('reset', { algorithm, limit: 10, windowMs: DAY_MS }).reset('a');
+    t.deepEqual(await call(`reset a ${rate} COST 10`), [1, 0, 0]);
+    t.deepEqual(await call(`reset a ${rate} COST 0 SETTLE ${ofHttp.receipt}`), [1, 0, 0]);
+    t.like(await http(`action=settle&cost=0&receipt=${ofRedis[3]}`), { allowed: true, remaining: 0 });
+  });
+
   test(`${algorithm}: pipelined KV.LIMIT commands take effect in order`, async (t) => {
     const { redis } = await setUp(t);
     const round = ['', ' PEEK', ' RESERVE', ' PEEK'].map((action) => `KV.LIMIT order a ${rate}${action}`);

@@ -4,7 +4,7 @@ import { describeValue, flag, number, OptionTable, text } from '../../base/optio
 import { KeyvalError, usage, withKey } from '../../errors.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
-import { RATE, RSRV } from '../../protocol/opcode.ts';
+import { ATOM, RATE, RSRV } from '../../protocol/opcode.ts';
 import { ReservationAction, reservationPayload } from '../../protocol/reservation-codec.ts';
 import {
   type BucketShape,
@@ -15,6 +15,7 @@ import {
   TokenBucket,
 } from '../../protocol/token-bucket.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
+import { stringCodec } from '../input/codecs.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import {
@@ -26,7 +27,7 @@ import {
   statePrefix,
 } from '../input/recipe-names.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { withoutIndex } from '../transactions/operations.ts';
+import { encodeSteps, stepsOf, withoutIndex } from '../transactions/operations.ts';
 import { formatReceipt, NONCE_BYTES, parseReceipt, receiptKey, roundKey } from './receipts.ts';
 import type { StateView } from './state-view.ts';
 
@@ -76,9 +77,6 @@ export interface RateSettlement {
   /** How much the ID may still consume now. It is 0 while the ID is blocked or in debt. */
   readonly remaining: number;
 }
-
-/** The clients that have used reservations. Only their `reset` needs a second delete, which ends the ID's round. */
-const reservingClients: WeakSet<StateView['dispatcher']> = new WeakSet();
 
 const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   limit: number,
@@ -263,7 +261,8 @@ export class RateLimiter {
   }
 
   /**
-   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket.
+   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket. Its earlier
+   * receipts then refund nothing.
    * @throws KeyvalError the errors of `Client.delete`.
    * @example
    * ```ts
@@ -273,14 +272,24 @@ export class RateLimiter {
   async reset(id: string, options: RequestOptions = {}): Promise<void> {
     validateOptions(resetTable, options);
     const [key, request] = [this.#keyOf(id), this.#withDefaults(options)];
-    const ignoreUnusable = (error: KeyvalError): void => {
-      // A user's permissions, or the length of a key, can allow the limiter's key but no reservations.
-      if (error.code !== 'KV_FORBIDDEN' && error.code !== 'KV_BAD_KEY') throw error;
-    };
-    await Promise.all([
-      this.#view.delete(key, request),
-      reservingClients.has(this.#view.dispatcher) && this.#view.delete(roundKey(key), request).catch(ignoreUnusable),
-    ]);
+    const round = roundKey(key);
+    // The length of a key, or a user's permissions, can allow the limiter's key but no reservations.
+    if (Buffer.byteLength(round) > KEY_BYTES_MAX || !(await this.#deleteWithRound(key, round, request)))
+      await this.#view.delete(key, request);
+  }
+
+  /**
+   * Deletes both keys in one log entry, so that no other call sees only one of them. `atomic` would reject them, because
+   * they share a slot but no hash tag. Returns false if the request is rejected without deleting either.
+   */
+  async #deleteWithRound(key: string, round: string, options: RequestOptions): Promise<boolean> {
+    const payload = encodeSteps(stepsOf([{ delete: key }, { delete: round }], stringCodec));
+    try {
+      return (await this.#view.rate(ATOM, key, payload, 0, options))[DONE_OUTCOME] === DoneOutcome.applied;
+    } catch (error) {
+      if ((error as KeyvalError).code === 'KV_FORBIDDEN') return false;
+      throw withKey(error, key);
+    }
   }
 
   #withDefaults(options: ConsumeOptions): ConsumeOptions {
@@ -312,7 +321,6 @@ export class RateLimiter {
         'KV_BAD_KEY',
         `rateLimiter: the ID is ${excess} bytes too long for a receipt's key; shorten it`,
       );
-    reservingClients.add(this.#view.dispatcher);
     const shape = this.#bucket ?? { capacity: this.limit, refill: 0, periodMs: this.windowMs };
     const payload = reservationPayload(action, this.#bucket !== null, shape, cost, keys);
     try {

@@ -104,7 +104,7 @@ function storeBudget(state: PartitionState, budget: Budget): void {
 }
 
 /**
- * Returns the number of the ID's round, or NONE if it has ended. Most clients' `reset` leaves the round's key,
+ * Returns the number of the ID's round, or NONE if it has ended. A delete of the limiter's key alone leaves the round's key,
  * so this also checks that the window still ends with it, or that the bucket fills no sooner.
  */
 function currentRound(state: PartitionState, { fullInMs }: Budget): number {

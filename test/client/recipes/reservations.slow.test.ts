@@ -1,6 +1,7 @@
 /** C27: reservations in rate limiters on a simulated cluster, with failovers, a store and a full node. */
 import { bucketKey, counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
+import { KEY_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import { beforeSending, handOver, rebuild, replicaVerdicts } from '../../node/support/coordination.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
@@ -117,6 +118,47 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     t.deepEqual(await limiter.settle(second, 0), { settled: true, remaining: 6 }, 'released clients delete one key');
   });
 
+  for (const [event, setup, cause] of [['no other event', {}, async () => {}], ...RESTARTS] as const) {
+    scenario(`${algorithm}: resets by another client end all earlier refunds, with ${event}`, setup, async (t, c) => {
+      const admin = limiterOf(c.sim.addClient({ timeoutMs: 20_000 }).client);
+      const receipts = [await reserve(limiterOf(c.client), 2)];
+      await admin.reset('a');
+      receipts.push(await reserve(limiterOf(c.client), 3));
+      await Promise.all([admin.reset('a'), admin.reset('a'), admin.consume('a', { cost: 4 })]);
+      await cause(c);
+      const limiter = limiterOf(c.client);
+      const later = await reserve(limiter, 6);
+      for (const receipt of receipts) t.deepEqual(await limiter.settle(receipt, 0), { settled: true, remaining: 0 });
+      t.deepEqual(await limiter.settle(later, 1), { settled: true, remaining: 5 });
+    });
+  }
+
+  scenario(`${algorithm}: a reset that is resent after a failover does not forget later calls`, {}, async (t, c) => {
+    const caller = c.sim.addClient({ timeoutMs: 20_000 });
+    const [limiter, admin] = [limiterOf(c.client), limiterOf(caller.client)];
+    const receipt = await reserve(limiter, 8);
+    await admin.consume('a');
+    const { primary } = c;
+    beforeSending(c, caller, 'ATOM', 1, () => c.sim.network.cut(primary.host, caller.process.host));
+    const reset = admin.reset('a');
+    await c.sleep(50);
+    t.like(await limiter.consume('a', { cost: 10 }), { allowed: true });
+    c.kill([primary]);
+    await reset;
+    t.deepEqual(await limiter.settle(receipt, 0), { settled: true, remaining: 0 });
+  });
+
+  scenario(`${algorithm}: reset() is one write, and stores nothing for an unused ID`, {}, async (t, c) => {
+    const limiter = limiterOf(c.client);
+    const longest = 'x'.repeat(KEY_BYTES_MAX - keyOf('api', '').length);
+    await reserve(limiter, 1).then((receipt) => limiter.settle(receipt, 1));
+    await limiter.block(longest, HOUR_MS);
+    const before = await c.client.put('marker', '');
+    for (const id of ['a', 'unused', longest]) await limiter.reset(id);
+    t.is((await c.client.put('marker', '')) - before, 4n);
+    t.deepEqual(Object.keys(await c.content()), ['marker']);
+  });
+
   scenario(
     `${algorithm}: a settlement counts once if its reply is lost, also if the caller repeats it`,
     {},
@@ -157,7 +199,7 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
   });
 
   scenario(
-    `${algorithm}: a full node rejects reserve() but serves settle()`,
+    `${algorithm}: a full node rejects reserve() but serves settle() and reset()`,
     { memoryBytesMax: 2 ** 20 },
     async (t, c) => {
       const limiter = limiterOf(c.client);
@@ -170,6 +212,9 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
       await t.throwsAsync(limiter.reserve('a'), { code: 'KV_OUT_OF_MEMORY' });
       t.deepEqual(await limiter.settle(first, 0), { settled: true, remaining: 6 });
       t.deepEqual(await limiter.settle(second, 5), { settled: true, remaining: 5 });
+      await t.throwsAsync(fill(0), { code: 'KV_OUT_OF_MEMORY' });
+      await limiter.reset('a');
+      t.like(await limiter.peek('a'), { remaining: 10 });
     },
   );
 
@@ -235,12 +280,4 @@ scenario("a bucket's refund omits the tokens that the refill has returned since 
   await pass(c, 41_000);
   t.like(await limiter.consume('a', { cost: 9 }), { allowed: true, remaining: 0 });
   t.deepEqual(await limiter.settle(second, 0), { settled: true, remaining: 1 });
-});
-
-scenario('reset() is one write for a client that uses no reservations', {}, async (t, c) => {
-  const limiter = c.client.rateLimiter('api', { limit: 10, windowMs: DAY_MS });
-  await limiter.consume('a');
-  const before = await c.client.put('marker', '');
-  await limiter.reset('a');
-  t.is((await c.client.put('marker', '')) - before, 2n);
 });

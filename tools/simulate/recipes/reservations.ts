@@ -4,7 +4,6 @@
  */
 import { bucketKey, counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { RateLimiter } from '../../../src/client/recipes/rate-limiter.ts';
-import { roundKey } from '../../../src/client/recipes/receipts.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { ReservationAction, ReservationKey, ReservationReader } from '../../../src/protocol/reservation-codec.ts';
@@ -49,7 +48,6 @@ export class Reservations extends Recipe {
   readonly #algorithm: RateLimiter['algorithm'];
   readonly #isBucket: boolean;
   readonly #keyBytes: Buffer;
-  readonly #roundBytes: Buffer;
   /** The committed reservations, by the keys of their receipts. */
   readonly #reserved: Map<string, Reserved> = new Map();
   /** The latest receipts that clients have received. */
@@ -62,7 +60,6 @@ export class Reservations extends Recipe {
     this.#isBucket = algorithm === 'token-bucket';
     const key = this.#isBucket ? bucketKey(NAME, ID) : counterKey(NAME, ID);
     this.#keyBytes = Buffer.from(key);
-    this.#roundBytes = Buffer.from(roundKey(key));
   }
 
   override onEntry(state: PartitionState, _: bigint, isRestart: boolean): void {
@@ -78,11 +75,10 @@ export class Reservations extends Recipe {
     // A retry has the outcome of an earlier entry.
     const isApplied = state.status === ApplyStatus.applied && state.epoch === epoch && state.operation === operation;
     if (before !== MISSING && before.endMs <= timeMs) this.#note('ended');
-    if (kind === WriteKind.remove && isApplied && isFor(this.#roundBytes)) this.#note('ended');
     if (kind === WriteKind.reservation && isFor(this.#keyBytes)) this.#onRequest(state, before, isApplied);
     else if (before.endMs !== this.#stored.endMs) this.#note(this.#isBucket ? 'unsure' : 'ended');
-    // A refund that fills a bucket removes its key.
-    if (kind === WriteKind.reservation && before !== MISSING && this.#stored === MISSING) this.#note('ended');
+    // A reset removes the key, and so does a refund that fills a bucket.
+    if (before !== MISSING && this.#stored === MISSING) this.#note('ended');
   }
 
   #note(event: 'unsure' | 'ended'): void {
