@@ -77,6 +77,9 @@ export {
   type RateLimitResult,
   type RateReservation,
   type RateSettlement,
+  type ReceiptIfAllowed,
+  type ResetTime,
+  type SettleOptions,
 } from './client/recipes/rate-limiter.ts';
 export type { FailedRun, ScheduledRun, ScheduleOptions } from './client/recipes/schedule.ts';
 export type { ManualRun, ScheduleAttempt, ScheduleHistoryEntry } from './client/recipes/schedule-state.ts';
