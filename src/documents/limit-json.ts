@@ -7,6 +7,7 @@ export const LIMIT_SCHEMAS = {
     allowed: flag,
     remaining: count,
     retryAfterMs: count,
+    resetAfterMs: v.exactOptional(count),
     receipt: v.exactOptional(v.nullable(text)),
   }),
 };

@@ -17,6 +17,7 @@ export interface LimitRequest {
   readonly action: (typeof LIMIT_ACTIONS)[number];
   readonly cost: number;
   readonly receipt: string | undefined;
+  readonly withResetTime: boolean;
 }
 
 export interface LimitCall {
@@ -28,19 +29,19 @@ export interface LimitCall {
 
 /** @throws KeyvalError KV_USAGE or KV_BAD_KEY if the request is invalid; KV_FORBIDDEN if a permission is missing. */
 export function prepareLimitCall(clients: Clients, caller: User, request: LimitRequest): LimitCall {
-  const { action, cost, receipt } = request;
+  const { action, cost, receipt, withResetTime } = request;
   const [name, id] = [textOf('name', request.name), textOf('id', request.id)];
   const limiter = clients.limits.rateLimiter(name, request.options);
   const isBucket = limiter.algorithm === 'token-bucket';
   const key = stateKey(name, isBucket ? 'bucket' : 'counter', escapeId(id));
   requirePermissions(caller, action === 'peek' ? ['read'] : ['write', 'read'], key);
   if (action === 'reserve' || action === 'settle') requirePermissions(caller, ['write', 'read'], roundKey(key));
-  if (action !== 'settle') return { key: Buffer.from(key), run: () => limiter[action](id, { cost }) };
+  if (action !== 'settle') return { key: Buffer.from(key), run: () => limiter[action](id, { cost, withResetTime }) };
   if (parseReceipt(statePrefix(name, isBucket ? 'bucket' : 'rate'), receipt as string).key !== key)
     throw usage(`rateLimiter.settle: receipt belongs to another id than ${formatKey(id)}; pass the reservation's id`);
   const run = async (): Promise<RateLimitResult> => {
-    const { settled, remaining } = await limiter.settle(receipt as string, cost);
-    return { allowed: settled, remaining, retryAfterMs: 0 };
+    const { settled, ...allowance } = await limiter.settle(receipt as string, cost, { withResetTime });
+    return { allowed: settled, ...allowance, retryAfterMs: 0 };
   };
   return { key: Buffer.from(key), run };
 }

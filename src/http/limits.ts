@@ -5,7 +5,7 @@ import { formatKey } from '../client/input/key-in-errors.ts';
 import { DURATION_MS_MAX } from '../client/input/recipe-names.ts';
 import type { RateLimiterOptions } from '../client/recipes/rate-limiter.ts';
 import type { RateLimitJson } from '../documents/limit-json.ts';
-import { count, positiveCount, text } from '../documents/schema.ts';
+import { count, flag, positiveCount, text } from '../documents/schema.ts';
 import { usage } from '../errors.ts';
 import { LIMIT_ACTIONS, type LimitRequest, prepareLimitCall } from '../gateway/limits.ts';
 import { RATE_FIELD_MAX } from '../protocol/token-bucket.ts';
@@ -26,6 +26,7 @@ const parameters = {
   },
   action: { schema: v.picklist(LIMIT_ACTIONS), description: 'The default is consume.' },
   receipt: { schema: text, description: 'For settle, the receipt that reserve has returned.' },
+  withResetTime: { schema: flag, description: 'Adds resetAfterMs, the time until the full allowance is back.' },
 } as const;
 
 export const limitRoute: Route = {
@@ -67,5 +68,13 @@ function requestOf({ key: name, query }: Call): LimitRequest {
   } as RateLimiterOptions;
   const capacity = options.capacity ?? options.limit;
   const cost = (action === 'settle' ? query.integer('cost', max, 0) : query.integer('cost', capacity)) ?? 1;
-  return { name, id: query.bytes('id') as Buffer, options, action, cost, receipt };
+  return {
+    name,
+    id: query.bytes('id') as Buffer,
+    options,
+    action,
+    cost,
+    receipt,
+    withResetTime: query.flag('withResetTime'),
+  };
 }

@@ -57,6 +57,30 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
     t.like(await http(`action=settle&cost=0&receipt=${ofRedis[3]}`), { allowed: true, remaining: 0 });
   });
 
+  test(`${algorithm}: on request, every action of both gateways reports the reset time`, async (t) => {
+    const { call, request } = await setUp(t);
+    const inTenths = (ms: unknown): number => Math.round((10 * (ms as number)) / DAY_MS);
+    const redis = async (words: string) => {
+      const reply = await call(`time a ${rate} WITHRESETTIME ${words}`);
+      return { allowed: reply[0] === 1, tenths: inTenths(reply.at(-1)), receipt: reply[3], fields: reply.length };
+    };
+    const http = async (query: string) => {
+      const { json } = await request(`POST /limits/time?id=b&${QUERY}&algorithm=${algorithm}&withResetTime&${query}`);
+      return { ...json, tenths: inTenths(json.resetAfterMs), fields: Object.keys(json).length };
+    };
+    const after = (used: number) => ({ tenths: algorithm === 'token-bucket' ? used : 10, fields: 4 });
+    const [ofRedis, ofHttp] = [await redis('COST 4 RESERVE'), await http('action=reserve&cost=4')];
+    for (const reply of [ofRedis, ofHttp]) t.like(reply, { ...after(4), allowed: true, fields: 5 });
+    for (const [words, query, expected] of [
+      ['COST 2', 'cost=2', { ...after(6), allowed: true }],
+      ['COST 5', 'cost=5', { ...after(6), allowed: false }],
+      ['COST 5 RESERVE', 'cost=5&action=reserve', { ...after(6), receipt: null, fields: 5 }],
+      ['PEEK', 'action=peek', after(6)],
+      [`COST 1 SETTLE ${ofRedis.receipt}`, `action=settle&cost=1&receipt=${ofHttp.receipt}`, after(3)],
+    ] as const)
+      for (const reply of [await redis(words), await http(query)]) t.like(reply, expected, words);
+  });
+
   test(`${algorithm}: pipelined KV.LIMIT commands take effect in order`, async (t) => {
     const { redis } = await setUp(t);
     const round = ['', ' PEEK', ' RESERVE', ' PEEK'].map((action) => `KV.LIMIT order a ${rate}${action}`);
@@ -123,6 +147,7 @@ test('POST /limits names an invalid parameter, and counts nothing', async (t) =>
     [`id=a&${QUERY}&receipt=x`]: /receipt needs action=settle/,
     [`id=a&${QUERY}&action=settle&receipt=x`]: /parameter cost is missing/,
     [`id=a&${QUERY}&action=settle&receipt=x&cost=0`]: /receipt must be/,
+    [`id=a&${QUERY}&withResetTime=soon`]: /withResetTime must be true, false or/,
     [`id=%FF&${QUERY}`]: /id must be UTF-8/,
   };
   for (const [query, error] of Object.entries(cases)) {

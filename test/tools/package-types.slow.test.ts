@@ -81,6 +81,25 @@ export async function coordination(client: Client<number>): Promise<void> {
   void [sum, read, map];
 }
 
+export async function rateLimits(client: Client, isAsked: boolean): Promise<void> {
+  const limiter = client.rateLimiter('a', { limit: 1, windowMs: 1 });
+  const reservation = await limiter.reserve('a');
+  // @ts-expect-error: the call may have been denied
+  await limiter.settle(reservation.receipt, 1);
+  if (reservation.allowed) await limiter.settle(reservation.receipt, 1);
+  else void (reservation.receipt satisfies null);
+  const { allowed, receipt, resetAfterMs } = await limiter.reserve('a', { cost: 1, withResetTime: true });
+  const times: number[] = [resetAfterMs, (await limiter.consume('a', { withResetTime: true })).resetAfterMs];
+  if (allowed) times.push((await limiter.settle(receipt, 1, { withResetTime: true })).resetAfterMs);
+  times.push((await limiter.peek('a', { withResetTime: true })).resetAfterMs);
+  // @ts-expect-error: the call did not ask
+  times.push((await limiter.consume('a', { cost: 1 })).resetAfterMs);
+  // @ts-expect-error: the call may not have asked
+  times.push((await limiter.consume('a', { withResetTime: isAsked })).resetAfterMs);
+  // @ts-expect-error: no such option
+  await limiter.consume('a', { withReset: true });
+}
+
 export async function typedReads(json: Client<unknown>, text: Client): Promise<void> {
   const name: string | undefined = (await json.get<{ name: string }>('a'))?.name;
   const numbers: (number | null | undefined)[] = await json.getMany<number>(['a']);

@@ -1,4 +1,4 @@
-/** C27: the last release's client shares a rate limiter with a client that reserves and settles. */
+/** C27: the last release's client and node share a rate limiter with the present client. */
 import { library, released } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
@@ -43,3 +43,22 @@ needs('git-history')(
     t.deepEqual(values, [35, Number.MAX_SAFE_INTEGER, 6, 2], 'a JSON listing has only the counters');
   },
 );
+
+needs('git-history')("a released node reports reset times, and a reset ends a released client's refunds", async (t) => {
+  t.timeout(180_000);
+  await using version = await released();
+  const old = await library(version);
+  await using node = await old.startNode({ listen: '127.0.0.1:0', data: 'none', logLevel: 'silent' });
+  await node.ready();
+  await using oldClient = await old.connect(node.address, { timeoutMs: 60_000 });
+  await using newClient = await connect(node.address);
+  for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
+    const options = { algorithm, limit: 10, windowMs: DAY_MS };
+    const [worker, admin] = [oldClient.rateLimiter('api', options), newClient.rateLimiter('api', options)];
+    const { receipt } = await worker.reserve('a', { cost: 8 });
+    await admin.reset('a');
+    const { resetAfterMs } = await admin.consume('a', { cost: 10, withResetTime: true });
+    t.is(Math.round((100 * resetAfterMs) / DAY_MS), 100);
+    t.deepEqual(await worker.settle(receipt as string, 0), { settled: true, remaining: 0 });
+  }
+});

@@ -45,8 +45,14 @@ export interface RateLimiterOptions {
   readonly failFast?: boolean;
 }
 
+/** The options of `RateLimiter.settle`. */
+export interface SettleOptions extends RequestOptions {
+  /** Adds `resetAfterMs` to the result, for the `RateLimit` headers. This can cost one more read. */
+  readonly withResetTime?: boolean;
+}
+
 /** The options of `RateLimiter.consume`, `RateLimiter.reserve` and `RateLimiter.peek`. */
-export interface ConsumeOptions extends RequestOptions {
+export interface ConsumeOptions extends SettleOptions {
   /** How much the call consumes, from 1 to the limiter's capacity. The default is 1. */
   readonly cost?: number;
 }
@@ -62,6 +68,11 @@ export interface RateLimitResult {
    * an allowed call.
    */
   readonly retryAfterMs: number;
+  /**
+   * With `withResetTime`, the milliseconds until the ID has its full allowance again, because its window and any block
+   * have ended or its bucket is full. It is at least `retryAfterMs`.
+   */
+  readonly resetAfterMs?: number;
 }
 
 /** The result of `RateLimiter.reserve`. */
@@ -76,7 +87,20 @@ export interface RateSettlement {
   readonly settled: boolean;
   /** How much the ID may still consume now. It is 0 while the ID is blocked or in debt. */
   readonly remaining: number;
+  /** With `withResetTime`, the milliseconds until the ID has its full allowance again. */
+  readonly resetAfterMs?: number;
 }
+
+// The compiler compares a test double with an overloaded method by replacing `T` with `any`. Both of these types are
+// then `unknown`, so a double need only return the plain result.
+
+/** Makes `resetAfterMs` required in a result if `T`, the type of the option `withResetTime`, is `true`. */
+export type ResetTime<T> = T extends true ? { readonly resetAfterMs: number } : unknown;
+
+/** Lets a check of a reservation's `allowed` narrow the type of its `receipt`. */
+export type ReceiptIfAllowed<T = boolean> = T extends boolean
+  ? { readonly allowed: true; readonly receipt: string } | { readonly allowed: false; readonly receipt: null }
+  : unknown;
 
 const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   limit: number,
@@ -85,10 +109,11 @@ const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   capacity: number,
   failFast: flag,
 });
-const consumeTable = new OptionTable<ConsumeOptions>('rateLimiter.consume', { ...requestKinds, cost: number });
-const reserveTable = new OptionTable<ConsumeOptions>('rateLimiter.reserve', { ...requestKinds, cost: number });
-const settleTable = new OptionTable<RequestOptions>('rateLimiter.settle', requestKinds);
-const peekTable = new OptionTable<ConsumeOptions>('rateLimiter.peek', { ...requestKinds, cost: number });
+const settleKinds = { ...requestKinds, withResetTime: flag };
+const consumeTable = new OptionTable<ConsumeOptions>('rateLimiter.consume', { ...settleKinds, cost: number });
+const reserveTable = new OptionTable<ConsumeOptions>('rateLimiter.reserve', { ...settleKinds, cost: number });
+const settleTable = new OptionTable<SettleOptions>('rateLimiter.settle', settleKinds);
+const peekTable = new OptionTable<ConsumeOptions>('rateLimiter.peek', { ...settleKinds, cost: number });
 const blockTable = new OptionTable<RequestOptions>('rateLimiter.block', requestKinds);
 const resetTable = new OptionTable<RequestOptions>('rateLimiter.reset', requestKinds);
 
@@ -146,23 +171,34 @@ export class RateLimiter {
    * if (!allowed) console.log('try again in', retryAfterMs, 'ms');
    * ```
    */
+  consume<T extends boolean = false>(
+    id: string,
+    options?: ConsumeOptions & { readonly withResetTime?: T },
+  ): Promise<RateLimitResult & ResetTime<T>>;
+  consume(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
   async consume(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
     validateOptions(consumeTable, options);
-    const { cost = 1, ...request } = this.#withDefaults(options);
+    const { cost = 1, withResetTime, ...request } = this.#withDefaults(options);
     const { limit, windowMs } = this;
     requireInteger('rateLimiter.consume', 'cost', cost, this.capacity);
     const key = this.#keyOf(id);
-    if (this.#bucket !== null) return this.#send(key, ratePayload(RateAction.take, this.#bucket, cost), 0, request);
+    const complete = withResetTime ? this.#resetTimeAdder(key, request) : null;
+    if (this.#bucket !== null) {
+      const sent = this.#send(key, ratePayload(RateAction.take, this.#bucket, cost), 0, request);
+      return complete === null ? sent : sent.then(complete);
+    }
     try {
       const { sum } = await this.#view.atomic([{ incr: key, by: cost, max: limit, ttlMs: windowMs }], request);
-      return { allowed: true, remaining: limit - Number(sum), retryAfterMs: 0 };
+      const result = { allowed: true, remaining: limit - Number(sum), retryAfterMs: 0 };
+      return complete?.(result) ?? result;
     } catch (error) {
       if ((error as KeyvalError).code !== 'KV_CONFLICT') throw withKey(withoutIndex(error), key);
     }
     // The window may have ended since the denial.
     const counter = await this.#view.getEntryUnordered(key, request);
-    const { remaining, retryAfterMs } = this.#evaluateCounter(key, counter, cost);
-    return { allowed: false, remaining, retryAfterMs: Math.max(1, retryAfterMs) };
+    const { remaining, retryAfterMs } = this.#evaluate(key, counter, cost);
+    const denial = { allowed: false, remaining, retryAfterMs: Math.max(1, retryAfterMs) };
+    return withResetTime ? this.#addResetTime(denial, key, counter) : denial;
   }
 
   /**
@@ -172,19 +208,26 @@ export class RateLimiter {
    * @example
    * ```ts
    * const tokens = kv.rateLimiter('tokens', { limit: 100_000, windowMs: 60_000 });
-   * const { receipt, retryAfterMs } = await tokens.reserve('ada', { cost: 4000 });
-   * if (receipt === null) console.log('try again in', retryAfterMs, 'ms');
+   * const { allowed, receipt, retryAfterMs } = await tokens.reserve('ada', { cost: 4000 });
+   * if (allowed) await tokens.settle(receipt, 1250);
+   * else console.log('try again in', retryAfterMs, 'ms');
    * ```
    */
+  reserve<T extends boolean = false>(
+    id: string,
+    options?: ConsumeOptions & { readonly withResetTime?: T },
+  ): Promise<RateReservation & ReceiptIfAllowed<T> & ResetTime<T>>;
+  reserve(id: string, options?: ConsumeOptions): Promise<RateReservation>;
   async reserve(id: string, options: ConsumeOptions = {}): Promise<RateReservation> {
     validateOptions(reserveTable, options);
-    const { cost = 1, ...request } = this.#withDefaults(options);
+    const { cost = 1, withResetTime, ...request } = this.#withDefaults(options);
     requireInteger('rateLimiter.reserve', 'cost', cost, this.capacity);
     const key = this.#keyOf(id);
     const bytes = Buffer.alloc(NONCE_BYTES);
     this.#view.dispatcher.ports.random.fill(bytes);
     const nonce = bytes.toString('hex');
-    const result = await this.#sendReservation(ReservationAction.reserve, key, nonce, cost, request);
+    const sent = this.#sendReservation(ReservationAction.reserve, key, nonce, cost, request);
+    const result = await (withResetTime ? sent.then(this.#resetTimeAdder(key, request)) : sent);
     return { ...result, receipt: result.allowed ? formatReceipt(key, nonce) : null };
   }
 
@@ -201,7 +244,13 @@ export class RateLimiter {
    * if (receipt !== null) await tokens.settle(receipt, 1250);
    * ```
    */
-  async settle(receipt: string, cost: number, options: RequestOptions = {}): Promise<RateSettlement> {
+  settle<T extends boolean = false>(
+    receipt: string,
+    cost: number,
+    options?: SettleOptions & { readonly withResetTime?: T },
+  ): Promise<RateSettlement & ResetTime<T>>;
+  settle(receipt: string, cost: number, options?: SettleOptions): Promise<RateSettlement>;
+  async settle(receipt: string, cost: number, options: SettleOptions = {}): Promise<RateSettlement> {
     validateOptions(settleTable, options);
     const { key, nonce } = parseReceipt(
       statePrefix(this.#fullName, this.#bucket === null ? 'rate' : 'bucket'),
@@ -211,8 +260,11 @@ export class RateLimiter {
       throw usage(
         `rateLimiter.settle: cost must be an integer of at least 0, got ${describeValue(cost)}; call settle(receipt, 300), for example`,
       );
-    const result = await this.#sendReservation(ReservationAction.settle, key, nonce, cost, this.#withDefaults(options));
-    return { settled: result.allowed, remaining: result.remaining };
+    const { withResetTime, ...request } = this.#withDefaults(options);
+    const sent = this.#sendReservation(ReservationAction.settle, key, nonce, cost, request);
+    const result = await (withResetTime ? sent.then(this.#resetTimeAdder(key, request)) : sent);
+    const { allowed, retryAfterMs: _, ...allowance } = result;
+    return { settled: allowed, ...allowance };
   }
 
   /**
@@ -224,19 +276,19 @@ export class RateLimiter {
    * const { remaining } = await kv.rateLimiter('logins', { limit: 5, windowMs: 60_000 }).peek('ada');
    * ```
    */
+  peek<T extends boolean = false>(
+    id: string,
+    options?: ConsumeOptions & { readonly withResetTime?: T },
+  ): Promise<RateLimitResult & ResetTime<T>>;
+  peek(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
   async peek(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
     validateOptions(peekTable, options);
-    const { cost = 1, ...request } = this.#withDefaults(options);
+    const { cost = 1, withResetTime, ...request } = this.#withDefaults(options);
     requireInteger('rateLimiter.peek', 'cost', cost, this.capacity);
     const key = this.#keyOf(id);
     const entry = await this.#view.getEntry(key, request);
-    if (this.#bucket === null) return this.#evaluateCounter(key, entry, cost);
-    const bucket = new TokenBucket().reset(this.capacity, this.#bucket.refill, this.#bucket.periodMs);
-    const value = Buffer.from(entry?.value ?? '');
-    if (entry !== null && !bucket.read(value, 0, value.length, entry.ttlMs ?? 0)) throw foreignValueError(key);
-    const { remaining } = bucket;
-    const retryAfterMs = bucket.peekWaitMs(cost);
-    return { allowed: retryAfterMs === 0, remaining, retryAfterMs };
+    const result = this.#evaluate(key, entry, cost);
+    return withResetTime ? this.#addResetTime(result, key, entry) : result;
   }
 
   /**
@@ -298,6 +350,44 @@ export class RateLimiter {
 
   #keyOf(id: string): string {
     return this.#bucket === null ? counterKey(this.#fullName, id) : bucketKey(this.#fullName, id);
+  }
+
+  /** Returns what `peek` reports for the ID's stored counter or bucket. */
+  #evaluate(key: string, entry: Entry<string> | null, cost: number): RateLimitResult {
+    if (this.#bucket === null) return this.#evaluateCounter(key, entry, cost);
+    const bucket = new TokenBucket().reset(this.capacity, this.#bucket.refill, this.#bucket.periodMs);
+    const value = Buffer.from(entry?.value ?? '');
+    if (entry !== null && !bucket.read(value, 0, value.length, entry.ttlMs ?? 0)) throw foreignValueError(key);
+    const { remaining } = bucket;
+    const retryAfterMs = bucket.peekWaitMs(cost);
+    return { allowed: retryAfterMs === 0, remaining, retryAfterMs };
+  }
+
+  /** Adds `resetAfterMs` to a result, from an entry that was read no earlier than the result was decided. */
+  #addResetTime(result: RateLimitResult, key: string, entry: Entry<string> | null): RateLimitResult {
+    const { remaining, retryAfterMs: fullInMs } = this.#evaluate(key, entry, this.capacity);
+    // A window that has ended meanwhile must not have its count reported with the end of the next one.
+    const latest = Math.max(result.remaining, remaining);
+    return { ...result, remaining: latest, resetAfterMs: Math.max(result.retryAfterMs, fullInMs) };
+  }
+
+  /**
+   * Returns a function that reads the ID's state after a write that starts now, and adds `resetAfterMs` to the write's
+   * result. Both requests share the call's timeout. The function never rejects, because the caller must learn that its
+   * call has counted. Without the state, it assumes a complete window, or the time to refill the missing tokens.
+   */
+  #resetTimeAdder(key: string, options: RequestOptions): (result: RateLimitResult) => Promise<RateLimitResult> {
+    const { clock } = this.#view.dispatcher.ports;
+    const deadlineMs = clock.monotonicMs() + (options.timeoutMs ?? this.#view.timeoutMs);
+    return async (result) => {
+      try {
+        const timeoutMs = Math.max(1, deadlineMs - clock.monotonicMs());
+        return this.#addResetTime(result, key, await this.#view.getEntryUnordered(key, { ...options, timeoutMs }));
+      } catch {
+        const windows = this.#bucket === null ? 1 : (this.capacity - result.remaining) / this.limit;
+        return { ...result, resetAfterMs: Math.max(result.retryAfterMs, Math.ceil(windows * this.windowMs)) };
+      }
+    };
   }
 
   #evaluateCounter(key: string, counter: Entry<string> | null, cost: number): RateLimitResult {

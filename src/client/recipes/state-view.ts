@@ -15,6 +15,7 @@ import type { Watch } from '../watch/watch.ts';
  */
 export interface StateView extends KeyAccess<string> {
   readonly dispatcher: Dispatcher;
+  readonly timeoutMs: number;
   getEntryUnordered(key: Key, options?: RequestOptions): Promise<Entry<string> | null>;
   atomic(operations: readonly AtomicOperation<string>[], options?: WriteOptions): Promise<AtomicResult<string>>;
   rate(opcode: number, key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array>;

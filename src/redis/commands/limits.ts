@@ -11,8 +11,9 @@ import { firstReplyOf, sizeOf, slotOf } from '../requests.ts';
 import { optionOf, tryInteger } from './arguments.ts';
 import type { Args, Command } from './command.ts';
 
-const SYNTAX = 'KV.LIMIT name id LIMIT n WINDOW ms [BUCKET] [CAPACITY n] [COST n] [PEEK | RESERVE | SETTLE receipt]';
-const FLAGS: readonly string[] = ['bucket', 'peek', 'reserve'];
+const SYNTAX =
+  'KV.LIMIT name id LIMIT n WINDOW ms [BUCKET] [CAPACITY n] [COST n] [PEEK | RESERVE | SETTLE receipt] [WITHRESETTIME]';
+const FLAGS: readonly string[] = ['bucket', 'peek', 'reserve', 'withresettime'];
 const WITH_VALUES: readonly string[] = ['limit', 'window', 'capacity', 'cost', 'settle'];
 const ACTIONS = ['peek', 'reserve', 'settle'] as const;
 
@@ -62,7 +63,7 @@ function requestOf({ prefix }: Connection, args: Args): LimitRequest {
   const cost = action === 'settle' ? numberOf('cost', 0, Number.MAX_SAFE_INTEGER) : numberOf('cost', 1, capacity);
   const options = { limit, windowMs, ...(values.has('bucket') && { algorithm: 'token-bucket' as const, capacity }) };
   const [name, id] = [Buffer.from(prefix + args[1], 'latin1'), Buffer.from(args[2] as string, 'latin1')];
-  return { name, id, options, action, cost, receipt: values.get('settle') };
+  return { name, id, options, action, cost, receipt: values.get('settle'), withResetTime: values.has('withresettime') };
 }
 
 function callLimiter(connection: Connection, args: Args): undefined {
@@ -73,8 +74,8 @@ function callLimiter(connection: Connection, args: Args): undefined {
   const { audit } = gateway.node.context;
   const run = async (): Promise<Reply> => {
     if (isWrite && audit.hasPrefixes) audit.recordWrite(actorOf(connection), 'kv.limit', call.key);
-    const { allowed, remaining, retryAfterMs, receipt } = await call.run();
-    return [Number(allowed), remaining, retryAfterMs, ...(receipt === undefined ? [] : [receipt])];
+    const { allowed, remaining, retryAfterMs, receipt, resetAfterMs } = await call.run();
+    return [Number(allowed), remaining, retryAfterMs, ...[receipt, resetAfterMs].filter((item) => item !== undefined)];
   };
   const key = call.key.toString('latin1');
   gateway.sampler.current?.countKey('writes', key);

@@ -181,6 +181,27 @@ const options: Parameters<Client['cached']>[1] = { ttlMs: (result) => (result ==
 const isLast = (...[, run]: Parameters<NonNullable<keyval.ScheduleOptions['onError']>>): boolean => run.isLastAttempt;
 const items: keyval.DistributedItems<string> = async (signal) => ['a'];
 `,
+  '0.5.0-rate-limiter': `${GENERIC_HEAD}
+declare const limiter: keyval.RateLimiter;
+declare const options: keyval.ConsumeOptions;
+declare const request: keyval.RequestOptions;
+declare const reservation: keyval.RateReservation;
+interface Labelled extends keyval.RateReservation { label: string }
+const double: Pick<keyval.RateLimiter, 'consume' | 'peek' | 'reserve' | 'settle'> = {
+  consume: async (id, given) => ({ allowed: id === 'a', remaining: given?.cost ?? 1, retryAfterMs: 0 }),
+  peek: (id, given) => limiter.peek(id, given),
+  reserve: async () => reservation,
+  settle: async (receipt, cost) => ({ settled: true, remaining: cost }),
+};
+const returned: Equal<ReturnType<keyval.RateLimiter['reserve']>, Promise<keyval.RateReservation>> = true;
+const forward = (...args: Parameters<keyval.RateLimiter['consume']>) => limiter.consume(...args);
+const choose = (action: 'consume' | 'peek' | 'reserve') => limiter[action]('a', options);
+const bound: Promise<keyval.RateLimitResult> = limiter.consume.bind(limiter)('a');
+let result = await limiter.consume('a');
+result = await limiter.peek('a', options);
+const { receipt } = await limiter.reserve('a', options);
+if (receipt !== null) await limiter.settle(receipt, 1, request);
+`,
   '0.3.0-and-0.4.0': `${GENERIC_HEAD}${genericCode}${typedReads}${mocks}
 declare const source: Client<User> | Namespace<User> | keyval.Transaction<User>;
 await Promise.all([source.get('a'), source.getEntry('a'), source.getMany(['a'])]);
