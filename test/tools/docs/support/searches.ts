@@ -2,7 +2,7 @@
 export const SEARCHES: Readonly<Record<string, string>> = {
   backup: 'operations/backup',
   TLS: 'operations/tls',
-  'rate limit': 'guide/recipes',
+  'rate limit': 'guide/rate-limits',
   'lock timeout': 'guide/locks reference/locks',
   KV_LOCK_LOST: 'reference/errors',
   KV_TIMEOUT: 'reference/errors',
