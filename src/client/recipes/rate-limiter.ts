@@ -92,7 +92,8 @@ export interface RateSettlement {
 }
 
 // The compiler compares a test double with an overloaded method by replacing `T` with `any`. Both of these types are
-// then `unknown`, so a double need only return the plain result.
+// then `unknown`, so a double need only return the plain result. It infers the double's parameters only if all overloads
+// have the same type parameters, which is why the plain ones have an unused `_T`.
 
 /** Makes `resetAfterMs` required in a result if `T`, the type of the option `withResetTime`, is `true`. */
 export type ResetTime<T> = T extends true ? { readonly resetAfterMs: number } : unknown;
@@ -175,7 +176,7 @@ export class RateLimiter {
     id: string,
     options?: ConsumeOptions & { readonly withResetTime?: T },
   ): Promise<RateLimitResult & ResetTime<T>>;
-  consume(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
+  consume<_T extends boolean = false>(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
   async consume(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
     validateOptions(consumeTable, options);
     const { cost = 1, withResetTime, ...request } = this.#withDefaults(options);
@@ -217,7 +218,9 @@ export class RateLimiter {
     id: string,
     options?: ConsumeOptions & { readonly withResetTime?: T },
   ): Promise<RateReservation & ReceiptIfAllowed<T> & ResetTime<T>>;
-  reserve(id: string, options?: ConsumeOptions): Promise<RateReservation>;
+  // A call such as `limiter[action](id)` needs a signature that `reserve` shares with `consume` and `peek`.
+  reserve<_T extends boolean = false>(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
+  reserve<_T extends boolean = false>(id: string, options?: ConsumeOptions): Promise<RateReservation>;
   async reserve(id: string, options: ConsumeOptions = {}): Promise<RateReservation> {
     validateOptions(reserveTable, options);
     const { cost = 1, withResetTime, ...request } = this.#withDefaults(options);
@@ -249,7 +252,7 @@ export class RateLimiter {
     cost: number,
     options?: SettleOptions & { readonly withResetTime?: T },
   ): Promise<RateSettlement & ResetTime<T>>;
-  settle(receipt: string, cost: number, options?: SettleOptions): Promise<RateSettlement>;
+  settle<_T extends boolean = false>(receipt: string, cost: number, options?: SettleOptions): Promise<RateSettlement>;
   async settle(receipt: string, cost: number, options: SettleOptions = {}): Promise<RateSettlement> {
     validateOptions(settleTable, options);
     const { key, nonce } = parseReceipt(
@@ -280,7 +283,7 @@ export class RateLimiter {
     id: string,
     options?: ConsumeOptions & { readonly withResetTime?: T },
   ): Promise<RateLimitResult & ResetTime<T>>;
-  peek(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
+  peek<_T extends boolean = false>(id: string, options?: ConsumeOptions): Promise<RateLimitResult>;
   async peek(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
     validateOptions(peekTable, options);
     const { cost = 1, withResetTime, ...request } = this.#withDefaults(options);
