@@ -758,9 +758,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return listEntries('range', this.#requester, options) as AsyncIterable<ScannedEntry<V>>;
   }
 
-  /** @internal Like `scan` or `range`, but omits keyval's own records even with a raw codec. */
-  listValues(method: 'scan' | 'range', options: RangeOptions): AsyncIterable<ScannedEntry<V>> {
-    return listEntries(method, this.#requester, options, false);
+  /** @internal Like `scan` or `range`, for a caller that decodes the values with `codec`. It omits keyval's own records. */
+  listValues(method: 'scan' | 'range', options: RangeOptions, codec: Codec<unknown>): AsyncIterable<ScannedEntry<V>> {
+    return listEntries(method, this.#requester, options, codec);
   }
 
   /**
@@ -783,7 +783,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** @internal Like `deletePrefix`, but `remove` deletes or spares each key. See `SweptKeys.remove`. */
   sweep(prefix: Key, remove: (key: Buffer) => Promise<boolean>, options?: RequestOptions): Promise<number> {
     const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
-    const listed = listEntries('scan', this.#requester, listing, true, this.#requester.freshReadFlags);
+    const listed = listEntries('scan', this.#requester, listing, null, this.#requester.freshReadFlags);
     return this.#core.drain.track(() => {
       this.#core.dispatcher.announcements.add('delete-prefix', listing.prefix);
       this.#core.cache.lastValues?.invalidatePrefix(listing.prefix); // In an outage, the listing finds no key.

@@ -321,7 +321,7 @@ export class Namespace<V = string, Input = V> {
 
   #list(method: 'scan' | 'range', options: RangeOptions): AsyncIterable<ScannedEntry<V>> {
     const scope = this.#scope;
-    const entries = this.#host.bytes.listValues(method, scope.withRange(options, null));
+    const entries = this.#host.bytes.listValues(method, scope.withRange(options, null), scope.codec);
     return scopeEntries(scope, entries);
   }
 
@@ -575,6 +575,7 @@ async function* scopeEntries<V>(
 /** @internal Converts a watch of bytes in place, before it is read. */
 function scopeWatch<V>(scope: Scope<V>, watch: Watch<unknown>): Watch<V> {
   watch.isRaw = false;
+  watch.readerCodec = scope.codec;
   watch.convertWith(async (update: WatchUpdate<Uint8Array>) => {
     if (update.type !== 'changes') return update;
     return { ...update, events: await Promise.all(update.events.map((event) => scope.present(event))) };

@@ -48,9 +48,16 @@ export interface PageReader<V> {
 /** The size of the header of each entry: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48. */
 const ENTRY_HEAD_BYTES = 20;
 
+/** What decides which of keyval's own records a listing omits. */
+export interface Hiding {
+  /** The length of the listed prefix. */
+  readonly prefixBytes: number;
+  readonly readerCodec: Codec<unknown>;
+}
+
 /**
  * Decodes `count` entries, starting at `body[start]`. `values` is true if the request asked for values. With
- * `prefixBytes`, the length of the listed prefix, it marks keyval's own records instead of decoding them.
+ * `hiding`, it marks keyval's own records instead of decoding them.
  * @throws KeyvalError KV_BAD_FRAME if the body is too short.
  */
 export function readEntries<V>(
@@ -59,7 +66,7 @@ export function readEntries<V>(
   count: number,
   codec: Codec<V>,
   values: boolean,
-  prefixBytes: number | null = null,
+  hiding: Hiding | null = null,
 ): PageEntry<V>[] {
   const text = new TextReader();
   const entries: PageEntry<V>[] = [];
@@ -85,10 +92,16 @@ export function readEntries<V>(
       large: values && !included,
     };
     let isHidden: boolean | null = false;
-    if (prefixBytes !== null) {
+    if (hiding !== null) {
+      const { prefixBytes, readerCodec } = hiding;
       if (included && isMarker(body, keyEnd, at)) isHidden = true;
       else if (mayBeOwnRecord(entry.key))
-        isHidden = isOwnRecord(entry, included ? body.subarray(keyEnd, at) : null, prefixBytes, values ? codec : null);
+        isHidden = isOwnRecord(
+          entry,
+          included ? body.subarray(keyEnd, at) : null,
+          prefixBytes,
+          values ? readerCodec : null,
+        );
       if (isHidden !== false) Object.assign(entry, { isHidden });
     }
     try {

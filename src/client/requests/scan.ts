@@ -9,6 +9,7 @@ import { RNGE } from '../../protocol/opcode.ts';
 import { RangeFlag } from '../../protocol/range-codec.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
+import type { Codec } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { isOwnRecord } from '../input/recipe-names.ts';
 import { type ReadOptions, readKinds, validateOptions } from '../input/request-options.ts';
@@ -16,7 +17,14 @@ import { requestBody } from './body-request.ts';
 import { type KeySpan, spanAfter, spanOf } from './key-span.ts';
 import { RangePages } from './range-pages.ts';
 import type { Requester } from './requester.ts';
-import { type PageEntry, type PageReader, readEntries, type ScannedEntry, withoutValue } from './scan-entries.ts';
+import {
+  type Hiding,
+  type PageEntry,
+  type PageReader,
+  readEntries,
+  type ScannedEntry,
+  withoutValue,
+} from './scan-entries.ts';
 
 /** The options of `scan`. `timeoutMs` applies to each page. */
 export interface ScanOptions extends ReadOptions {
@@ -50,12 +58,15 @@ const DEFAULT_PAGE_SIZE = 1000;
 /** The number of entries whose values are read concurrently, if only a value decides whether to list its key. */
 const LOOKAHEAD = 250;
 
-/** @internal Yields the entries for a call of `scan` or `range`. Unless `isRaw`, it omits keyval's own records. */
+/**
+ * @internal Yields the entries for a call of `scan` or `range`.
+ * @param readerCodec The codec that finally decodes the values. With null, the listing includes keyval's own records.
+ */
 export async function* listEntries<V>(
   method: 'scan' | 'range',
   requester: Requester<V>,
   options: RangeOptions,
-  isRaw: boolean = requester.settings.codec.isRaw === true,
+  readerCodec: Codec<unknown> | null = requester.settings.codec.isRaw ? null : requester.settings.codec,
   readFlags: number = requester.readFlags(options),
 ): AsyncGenerator<ScannedEntry<V>> {
   validateOptions(tables[method], options);
@@ -64,7 +75,7 @@ export async function* listEntries<V>(
     throw usage(`limit must be an integer of at least 1, got ${limit}; omit it for no limit`);
   const span = spanOf({ prefix, from, to, reverse });
   const prefixBytes = Buffer.byteLength(prefix ?? '');
-  const reader = createReader(requester, options, readFlags, isRaw ? null : prefixBytes);
+  const reader = createReader(requester, options, readFlags, readerCodec && { prefixBytes, readerCodec });
   if (span === null) return;
   const largeRead: ReadOptions = isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read;
   let wanted = limit;
@@ -135,7 +146,7 @@ function createReader<V>(
   requester: Requester<V>,
   options: ScanOptions,
   readFlags: number,
-  prefixBytes: number | null,
+  hiding: Hiding | null,
 ): PageReader<V> {
   const { values = true, pageSize = DEFAULT_PAGE_SIZE, signal } = options;
   const { dispatcher } = requester.core;
@@ -156,7 +167,7 @@ function createReader<V>(
         failsFast,
         deadlineMs: requester.deadline(options),
       }),
-    decode: (body, start, count) => readEntries(body, start, count, codec, values, prefixBytes),
+    decode: (body, start, count) => readEntries(body, start, count, codec, values, hiding),
   };
 }
 

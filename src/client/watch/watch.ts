@@ -76,6 +76,8 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
 export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
   /** @internal See `Codec.isRaw`. Change it only before the first read. */
   isRaw: boolean;
+  /** @internal The codec that finally decodes the values. A namespace sets its own before the first read. */
+  readerCodec: Codec<unknown>;
   readonly #codec: Codec<V>;
   /** The keys that look like keyval's own records, but were delivered because of their values. */
   readonly #lookalikes: Set<string> = new Set();
@@ -106,6 +108,7 @@ export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
     const { after = null, values = true, timeoutMs = parts.timeoutMs } = options;
     super({ ...parts, range, codec: values ? undecoded : null }, options);
     this.#codec = parts.codec as Codec<V>;
+    this.readerCodec = this.#codec;
     this.isRaw = this.#codec.isRaw === true;
     this.#isResumed = after !== null;
     this.#requestTimeoutMs = Math.min(timeoutMs, parts.timeoutMs);
@@ -356,7 +359,7 @@ export class Watch<V = string> extends FeedStream<Uint8Array, WatchUpdate<V>> {
     if (value !== null && isMarker(value))
       return event.cause === 'list' || PLACEHOLDER.equals(value) ? null : deletionOf(event);
     if (!mayBeOwnRecord(key)) return event;
-    const codec = this.parts.codec && this.#codec;
+    const codec = this.parts.codec && this.readerCodec;
     const prefixBytes = this.#prefixBytes;
     const isRecordByKey = isOwnRecord(event, null, prefixBytes, codec);
     if (isRecordByKey === false) return event;

@@ -232,7 +232,7 @@ scenario("a namespace lists a key that has only the name or only the value of a 
     [stateKey('{shop}/b', 'schedule')]: `"${'x'.repeat(70_000)}"`,
     [stateKey('{shop}/c', 'memberItems', '0'.repeat(24))]: '123456',
     [stateKey('{shop}/d', 'latchRound')]: 'bad',
-    '{shop}/folder/.keep': 'done',
+    '{shop}/folder/.keep': 'open',
   });
   for (const [key, value] of entries) await c.client.put(key, value);
   for (const values of [true, false]) t.is((await Array.fromAsync(shop.scan({ values }))).length, entries.length);

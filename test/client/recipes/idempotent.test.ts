@@ -344,3 +344,13 @@ test('work that awaits close is recorded', async (t) => {
   );
   t.is(await b.idempotent('id', HOUR, fail), 1);
 });
+
+test("a listing with the string codec retains a key that an application has set to 'done'", async (t) => {
+  const { a } = await setUp(t);
+  const webhooks = a.namespace('webhooks/');
+  await webhooks.put('own/.keep', 'done');
+  await webhooks.idempotent('new', HOUR, () => 1);
+  await using mirror = await webhooks.mirror();
+  t.deepEqual([...mirror], [['own/.keep', 'done']]);
+  for (const view of [a, webhooks]) t.deepEqual(await Array.fromAsync(view.scan(), ({ value }) => value), ['done']);
+});
