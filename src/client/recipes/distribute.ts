@@ -23,6 +23,7 @@ import { reportFailure } from './callback-failures.ts';
 import { Failures } from './distribution-failures.ts';
 import {
   assignDuties,
+  createDuties,
   type Duties,
   failuresKeyOf,
   findExtraItem,
@@ -102,7 +103,7 @@ class Member<V, I extends string | number> {
   readonly #overdue: Set<I> = new Set();
   #items: Map<I, number> = new Map();
   #share: Set<number> = new Set();
-  #duties: Duties = { assigned: new Map(), failingEverywhere: new Set(), sharedFailures: new Map() };
+  #duties: Duties = createDuties();
   /** An item that the stored share omits, so that the next plan gives it to a newcomer. */
   #offered: number | undefined;
   /** The members' current keys. */
@@ -124,10 +125,15 @@ class Member<V, I extends string | number> {
     this.#ports = core.dispatcher.ports;
     this.#keys = keys;
     this.#identity = identity;
-    this.#failures = new Failures(this.#ports, () => {
-      this.#publishFailures();
-      this.#runTrials();
-    });
+    this.#failures = new Failures(
+      this.#ports,
+      call.signal,
+      (hash) => this.#share.has(hash),
+      () => {
+        this.#publishFailures();
+        this.#runTrials();
+      },
+    );
     this.#warn = limitWarnings(this.#ports.clock, core.warn, ({ message }) => `${subject} continues, but ${message}`);
   }
 
@@ -265,9 +271,7 @@ class Member<V, I extends string | number> {
     await this.#pause(FAILURES_PAUSE_MS);
   });
 
-  readonly #runTrials: () => void = this.#coalesce(() =>
-    this.#failures.runTrials((hash) => this.#share.has(hash), this.#call.signal),
-  );
+  readonly #runTrials: () => void = this.#coalesce(() => this.#failures.runTrials());
 
   #publish(key: string, hashes: () => Iterable<number>): Promise<void> {
     const { signal } = this.#call;
@@ -289,8 +293,8 @@ class Member<V, I extends string | number> {
       this.#call.signal.throwIfAborted();
     }
     if (this.#plannedFrom !== this.#snapshot) this.#replan();
-    this.#duties = assignDuties(this.#state, this.#plan, this.#identity.id);
-    this.#failures.onOthersChanged(this.#duties, this.#call.signal);
+    this.#duties = assignDuties(this.#state, this.#plan, this.#identity.id, this.#duties);
+    this.#failures.onOthersChanged(this.#duties);
     const moved = new KeyvalError('KV_ABORTED', `${this.#setup.subject} no longer assigns the item to this caller`);
     const surplus = [...this.#workers].filter(([item]) => !this.#isAssigned(item));
     await this.#inSlices(surplus, ([, worker]) => worker.end(moved));
@@ -345,7 +349,7 @@ class Member<V, I extends string | number> {
         const onError = options.onError?.bind(undefined, cause, item);
         reportFailure(warn, `the callback for ${formatKey(String(item))} failed`, cause, onError);
         if (!worker.signal.aborted && this.#items.has(item))
-          this.#failures.onError(hash, clock.monotonicMs() - startMs, this.#call.signal);
+          this.#failures.onError(hash, clock.monotonicMs() - startMs);
         await this.#failures.backOff(hash, worker.signal);
       }
     }

@@ -1,4 +1,5 @@
 /** Decides which items of `distribute` count as failing in this process, and when it tries them again. */
+import { largestOf } from '../../base/arrays.ts';
 import type { Random, Timers } from '../../base/ports.ts';
 import { afterOrOnAbort, Backoff, type BackoffPolicy, delay } from '../../waiting.ts';
 import type { Duties } from './distribution-group.ts';
@@ -20,7 +21,9 @@ const LONG_RUN_MS = 30_000;
 const RECOVERY_MS = 10_000;
 /** How long a run must last before the item's earlier errors are forgotten. */
 const HEALTHY_RUN_MS = 150_000;
-const TRIAL_BACKOFF: BackoffPolicy = { baseMs: 25_000, capMs: 3_600_000 };
+/** The shortest and the longest wait for a trial. */
+const TRIAL_MS_MIN = 25_000;
+const TRIAL_MS_MAX = 3_600_000;
 
 /** The recent errors of one item. */
 interface Series {
@@ -30,6 +33,8 @@ interface Series {
   isRunning: boolean;
   /** How many more times the item returns to this member without a trial. */
   returns: number;
+  /** The number of trials for which the item has counted against this process, since its last shared failure. */
+  trials: number;
   readonly backoff: Backoff;
 }
 
@@ -38,20 +43,25 @@ export class Failures {
   /** The failing items, in the order in which they get a trial. */
   readonly failing: Set<number> = new Set();
   readonly #series: Map<number, Series> = new Map();
-  readonly #trials: Backoff = new Backoff(TRIAL_BACKOFF);
   #failingEverywhere: ReadonlySet<number> = new Set();
-  #sharedFailures: Duties['sharedFailures'] = new Map();
-  /** For each own item that has also failed in other members, the function that cancels its return to this one. */
+  /** For each item whose failure was shared a moment ago, the function that cancels its return. */
   readonly #returns: Map<number, () => void> = new Map();
-  /** Ends the wait for the next trial. */
-  #skipWait: (() => void) | null = null;
   readonly #timers: Timers;
   readonly #random: Random;
+  readonly #signal: AbortSignal;
+  readonly #isOwn: (hash: number) => boolean;
   readonly #onChange: () => void;
 
-  constructor({ timers, random }: { readonly timers: Timers; readonly random: Random }, onChange: () => void) {
+  constructor(
+    { timers, random }: { readonly timers: Timers; readonly random: Random },
+    signal: AbortSignal,
+    isOwn: (hash: number) => boolean,
+    onChange: () => void,
+  ) {
     this.#timers = timers;
     this.#random = random;
+    this.#signal = signal;
+    this.#isOwn = isOwn;
     this.#onChange = onChange;
   }
 
@@ -70,12 +80,13 @@ export class Failures {
     };
   }
 
-  onError(hash: number, runMs: number, signal: AbortSignal): void {
+  onError(hash: number, runMs: number): void {
     const series = this.#series.get(hash) ?? {
       errors: 0,
       runMs: 0,
       isRunning: false,
       returns: 0,
+      trials: 0,
       backoff: new Backoff(RESTART_BACKOFF, this.#random),
     };
     this.#series.set(hash, series);
@@ -85,7 +96,7 @@ export class Failures {
     series.runMs = runMs;
     if (series.errors < ERRORS_MAX - (isTimeout ? 1 : 0) || this.failing.has(hash)) return;
     this.failing.add(hash);
-    this.#planReturn(hash, signal);
+    this.#planReturn(hash);
     this.#onChange();
   }
 
@@ -98,35 +109,31 @@ export class Failures {
     for (const hash of this.#series.keys()) if (!listed.has(hash) && this.#series.delete(hash)) this.#clear(hash);
   }
 
-  /** Takes note of the items that also fail in other members. Such a failure says nothing about this process. */
-  onOthersChanged({ failingEverywhere, sharedFailures }: Duties, signal: AbortSignal): void {
-    const wasShared = this.#isFailureShared;
-    for (const hash of new Set([...sharedFailures.keys(), ...this.#sharedFailures.keys()])) {
-      const hasSpread = (sharedFailures.get(hash) ?? 0) > (this.#sharedFailures.get(hash) ?? 1);
+  /** Takes note of the failures that other members share, which say nothing about this process. */
+  onOthersChanged({ failingEverywhere, spreading }: Duties): void {
+    for (const hash of this.#failingEverywhere.union(failingEverywhere).union(spreading)) {
       const series = this.#series.get(hash);
-      if (series === undefined || failingEverywhere.has(hash)) this.#cancelReturn(hash);
-      else if (hasSpread || this.#failingEverywhere.has(hash)) {
-        // A slow run may start just before the recovery and still fail, and a trial would then take minutes.
-        series.returns = series.runMs > LONG_RUN_MS ? 2 : 1;
-        this.#planReturn(hash, signal);
-      }
+      if (series === undefined) continue;
+      series.trials = 0;
+      // A slow run may start just before the recovery and still fail, and a trial would then take minutes.
+      series.returns = series.runMs > LONG_RUN_MS / 3 ? 2 : 1;
+      if (failingEverywhere.has(hash)) this.#cancelReturn(hash);
+      else this.#planReturn(hash);
     }
     this.#failingEverywhere = failingEverywhere;
-    this.#sharedFailures = sharedFailures;
-    if (this.#isFailureShared && !wasShared) this.#skipWait?.();
   }
 
-  /** Takes an item back without a trial, once its substitute has had the time to fail as this member did. */
-  #planReturn(hash: number, signal: AbortSignal): void {
+  /** Takes an own item back without a trial, once its substitute has had the time to fail as this member did. */
+  #planReturn(hash: number): void {
     this.#cancelReturn(hash);
     const series = this.#series.get(hash);
     if (!series?.returns || !this.failing.has(hash)) return;
     const ms = Math.max(RESTART_BACKOFF.capMs, Math.ceil((1 + 2 * TIMEOUT_TOLERANCE) * series.runMs));
-    const cancel = afterOrOnAbort(this.#timers, ms, signal, (isAborted) => {
+    const cancel = afterOrOnAbort(this.#timers, ms, this.#signal, (isAborted) => {
       if (isAborted) return;
       series.returns -= 1;
-      this.#clear(hash);
-      this.#trials.reset();
+      this.#returns.delete(hash);
+      if (this.#isOwn(hash)) this.#clear(hash);
     });
     this.#returns.set(hash, cancel);
   }
@@ -136,38 +143,48 @@ export class Failures {
     this.#returns.delete(hash);
   }
 
-  get #isFailureShared(): boolean {
-    return this.failing.values().every((hash) => this.#failingEverywhere.has(hash));
-  }
-
-  async #awaitTrial(signal: AbortSignal): Promise<void> {
-    if (this.#isFailureShared) this.#trials.reset();
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const cancel = afterOrOnAbort(this.#timers, this.#trials.next(), signal, () => resolve());
-    this.#skipWait = resolve;
-    await promise;
-    cancel();
+  /** Returns the items that count against this process, because they fail here and seem to work in another member. */
+  #listEvidence(): [number, Series][] {
+    return [...this.failing]
+      .filter((hash) => !this.#failingEverywhere.has(hash) && !this.#returns.has(hash))
+      .flatMap((hash) => {
+        const series = this.#series.get(hash);
+        return series === undefined ? [] : [[hash, series]];
+      });
   }
 
   /**
-   * Periodically retries one failing item as a trial. If that item works, the others stop counting as failing too. There
-   * is no trial while the items fail everywhere, because all members retry those anyway.
+   * Periodically retries one own item as a trial. If that item works, or there is none, the others stop counting as
+   * failing too. The wait doubles with each trial for which an item has counted against this process.
    */
-  async runTrials(isOwn: (hash: number) => boolean, signal: AbortSignal): Promise<void> {
-    while (this.failing.size > 0 && !signal.aborted) {
-      await this.#awaitTrial(signal);
-      if (this.#isFailureShared) continue;
-      const hashes = [...this.failing];
-      const sample = hashes.find((hash) => isOwn(hash) && !this.#failingEverywhere.has(hash));
+  async runTrials(): Promise<void> {
+    for (let waitedMs = TRIAL_MS_MIN; this.failing.size > 0 && !this.#signal.aborted; waitedMs += TRIAL_MS_MIN) {
+      await delay(this.#timers, TRIAL_MS_MIN, this.#signal);
+      const evidence = this.#listEvidence();
+      const own = evidence.filter(([hash]) => this.#isOwn(hash));
+      // Clearing the other members' items now would move them once more, just before they return too.
+      if (own.length === 0 && this.#returns.keys().some(this.#isOwn)) continue;
+      const trials = largestOf(
+        (own.length > 0 ? own : evidence).map(([, series]) => series.trials),
+        0,
+      );
+      if (waitedMs < Math.min(TRIAL_MS_MIN * 2 ** trials, TRIAL_MS_MAX)) continue;
+      waitedMs = 0;
+      for (const [, series] of evidence) series.trials += 1;
+      const [sample] = own;
       if (sample !== undefined) {
-        this.#clear(sample);
-        const series = this.#series.get(sample);
-        await delay(this.#timers, RECOVERY_MS + Math.ceil(2 * (series?.runMs ?? 0)), signal);
-        if (this.failing.has(sample) || series?.isRunning === false) continue;
-        this.#trials.reset();
+        if (!(await this.#passesTrial(...sample))) continue;
+        for (const series of this.#series.values()) series.trials = 0;
       }
-      for (const hash of hashes) this.#clear(hash);
+      for (const [hash] of evidence) this.#clear(hash);
     }
+  }
+
+  async #passesTrial(hash: number, series: Series): Promise<boolean> {
+    const { errors, runMs } = series;
+    this.#clear(hash);
+    await delay(this.#timers, RECOVERY_MS + Math.ceil(2 * runMs), this.#signal);
+    return series.isRunning && series.errors === errors;
   }
 
   #clear(hash: number): void {

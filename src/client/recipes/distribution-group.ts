@@ -100,11 +100,25 @@ export interface Duties {
   readonly assigned: Map<number, number>;
   /** The items that fail in every member that lists them. */
   readonly failingEverywhere: Set<number>;
+  /** The items that have failed everywhere and still fail somewhere. They are no evidence against any member. */
+  readonly failedEverywhere: Set<number>;
+  /** For each item of the member's own share, the number of other members in which it fails. */
+  readonly failuresElsewhere: Map<number, number>;
   /**
-   * For each failing item of the member's own share, the number of members in which it fails. It omits an item that does
-   * not fail everywhere, if some member has a share and no failing item.
+   * The items of the member's own share that have just failed in one more member, and probably for a shared cause:
+   * they have failed everywhere before, or no member is healthy.
    */
-  readonly sharedFailures: Map<number, number>;
+  readonly spreading: Set<number>;
+}
+
+export function createDuties(): Duties {
+  return {
+    assigned: new Map(),
+    failingEverywhere: new Set(),
+    failedEverywhere: new Set(),
+    failuresElsewhere: new Map(),
+    spreading: new Set(),
+  };
 }
 
 /**
@@ -112,12 +126,9 @@ export interface Duties {
  * counts for the planned share, so no other item moves. If it fails everywhere, all members retry it. The other members
  * together then make as many attempts as the planned owner.
  */
-export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties {
-  const duties: Duties = {
-    assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])),
-    failingEverywhere: new Set(),
-    sharedFailures: new Map(),
-  };
+export function assignDuties(keys: GroupKeys, plan: Plan, self: string, previous: Duties): Duties {
+  const share = plan.get(self) ?? [];
+  const duties: Duties = { ...createDuties(), assigned: new Map(share.map((hash) => [hash, 0])) };
   const members = [...plan.keys()].map((id) => ({
     id,
     seed: hashOf(id),
@@ -130,15 +141,12 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
     hashes: new Set(hashesIn(Buffer.from(list, 'latin1'))),
     group,
   }));
-  const isNoneHealthy = members.every(({ id, failing }) => failing.size > 0 || plan.get(id)?.length === 0);
   for (const owner of members)
     for (const hash of plan.get(owner.id) ?? []) {
       if (!owner.failing.has(hash) && !own.failing.has(hash)) continue;
       const candidates = lists.flatMap(({ hashes, group }) => (hashes.has(hash) ? group : []));
       const healthy = candidates.filter(({ failing }) => !failing.has(hash));
       if (healthy.length === 0) duties.failingEverywhere.add(hash);
-      if (owner === own && (isNoneHealthy || healthy.length === 0))
-        duties.sharedFailures.set(hash, candidates.length - healthy.length);
       if (!owner.failing.has(hash) || !candidates.includes(own)) continue;
       // With rendezvous hashing, the choice does not depend on the other items.
       const weights: number[] = healthy.map(({ seed }): number => finish(seed ^ hash));
@@ -146,5 +154,17 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
       else if (healthy[weights.indexOf(largestOf(weights, -Infinity))] !== own) duties.assigned.delete(hash);
       else duties.assigned.set(hash, Math.floor((candidates.length - healthy.length) / MOVES_PER_DELAY));
     }
+  const { failingEverywhere, failedEverywhere, failuresElsewhere, spreading } = duties;
+  for (const hash of previous.failedEverywhere.union(failingEverywhere))
+    if (members.some(({ failing }) => failing.has(hash))) failedEverywhere.add(hash);
+  // A healthy member may fail on a few items, because a bad item visits the members before it has failed everywhere.
+  const countOthers = (hashes?: Iterable<number>): number => new Set(hashes).difference(failedEverywhere).size;
+  const isNoneHealthy = members.every(({ id, failing }) => 2 * countOthers(failing) >= countOthers(plan.get(id)));
+  for (const hash of share) {
+    const count = members.filter((member) => member !== own && member.failing.has(hash)).length;
+    failuresElsewhere.set(hash, count);
+    const hasSpread = count > (previous.failuresElsewhere.get(hash) ?? 0);
+    if (hasSpread && (isNoneHealthy || failedEverywhere.has(hash))) spreading.add(hash);
+  }
   return duties;
 }
