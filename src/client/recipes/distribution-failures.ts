@@ -21,6 +21,8 @@ const LONG_RUN_MS = 30_000;
 const RECOVERY_MS = 10_000;
 /** How long a run must last before the item's earlier errors are forgotten. */
 const HEALTHY_RUN_MS = 150_000;
+/** The shortest wait before an item returns after a shared failure. It lets the substitute finish its backoff. */
+const RETURN_MS_MIN = RESTART_BACKOFF.capMs;
 /** The shortest and the longest wait for a trial. */
 const TRIAL_MS_MIN = 25_000;
 const TRIAL_MS_MAX = 3_600_000;
@@ -115,8 +117,8 @@ export class Failures {
       const series = this.#series.get(hash);
       if (series === undefined) continue;
       series.trials = 0;
-      // A slow run may start just before the recovery and still fail, and a trial would then take minutes.
-      series.returns = series.runMs > LONG_RUN_MS / 3 ? 2 : 1;
+      // With slow failures, a substitute needs a second turn to announce the item, and a trial would take minutes.
+      series.returns = ERRORS_MAX * series.runMs > RETURN_MS_MIN ? 2 : 1;
       if (failingEverywhere.has(hash)) this.#cancelReturn(hash);
       else this.#planReturn(hash);
     }
@@ -128,7 +130,7 @@ export class Failures {
     this.#cancelReturn(hash);
     const series = this.#series.get(hash);
     if (!series?.returns || !this.failing.has(hash)) return;
-    const ms = Math.max(RESTART_BACKOFF.capMs, Math.ceil((1 + 2 * TIMEOUT_TOLERANCE) * series.runMs));
+    const ms = Math.max(RETURN_MS_MIN, Math.ceil((1 + 2 * TIMEOUT_TOLERANCE) * series.runMs));
     const cancel = afterOrOnAbort(this.#timers, ms, this.#signal, (isAborted) => {
       if (isAborted) return;
       series.returns -= 1;
