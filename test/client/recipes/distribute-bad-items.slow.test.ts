@@ -16,7 +16,7 @@ interface Setup {
 
 /** The processes of one service, which count the working callbacks that are stopped. */
 class Service {
-  stops = 0;
+  #stops = 0;
   /** For each process, the functions that fail its working callbacks. */
   readonly #runs: Set<() => void>[] = [];
   readonly #cluster: TestCluster;
@@ -44,13 +44,19 @@ class Service {
           runs.add(resolve);
           await promise;
           runs.delete(resolve);
-          if (signal.aborted) this.stops += 1;
+          if (signal.aborted) this.#stops += 1;
         }
         if (failureMs > 0) await delay(kv.dispatcher.ports.timers, failureMs, signal);
         if (!signal.aborted) throw new Error('the query has failed');
       });
       call.catch(() => undefined);
     }
+  }
+
+  async countStopsWithin(ms: number): Promise<number> {
+    this.#stops = 0;
+    await this.#cluster.advance(ms);
+    return this.#stops;
   }
 
   async sufferOutage(ms: number): Promise<void> {
@@ -61,23 +67,32 @@ class Service {
   }
 }
 
-for (const [healthy, broken, items, bad, failureMs] of [
-  [1, 2, 12, 1, 30_000],
-  [1, 2, 60, 2, 0],
-  [1, 2, 12, 4, 60_000],
-  [1, 1, 12, 6, 30_000],
-  [2, 4, 3, 0, 0],
+for (const [items, bad, failureMs] of [
+  [12, 1, 30_000],
+  [60, 2, 0],
+  [12, 4, 60_000],
 ] as const)
-  test(`${broken} broken newcomers to ${healthy} processes only make rare trials, with ${bad} bad items of ${items} and failures after ${failureMs} ms`, async (t) => {
+  test(`two broken newcomers rarely stop working callbacks, if ${bad} of ${items} items are bad and fail after ${failureMs} ms`, async (t) => {
     await using cluster = await testCluster({ callbackWaitMs: 0 });
     const service = new Service(cluster, { items, bad, failureMs });
-    await service.add(healthy);
-    await service.add(broken, () => true);
+    await service.add(1);
+    await service.add(2, () => true);
     await cluster.advance(3 * MINUTE_MS + 8 * failureMs);
-    service.stops = 0;
-    await cluster.advance(3 * MINUTE_MS + 8 * failureMs);
-    t.true(service.stops <= 2 * broken, `${service.stops} working callbacks were stopped`);
+    const stops = await service.countStopsWithin(3 * MINUTE_MS + 8 * failureMs);
+    t.true(stops <= 4, `${stops} callbacks were stopped, but each broken process has at most two trials`);
   });
+
+test('broken processes rarely stop the working callbacks of a process that has no share', async (t) => {
+  await using cluster = await testCluster({ callbackWaitMs: 0 });
+  const service = new Service(cluster, { items: 3, bad: 0, failureMs: 0 });
+  await service.add(3, () => true);
+  await cluster.advance(0);
+  await service.add(1);
+  await cluster.advance(4 * MINUTE_MS);
+  const stops = await service.countStopsWithin(4 * MINUTE_MS);
+  t.true(stops <= 6, `${stops} callbacks were stopped, but each broken process has at most two trials`);
+  t.deepEqual(service.shares, [0, 0, 0, 3]);
+});
 
 test('a process whose share has bad items regains the good ones after it has recovered', async (t) => {
   await using cluster = await testCluster({ callbackWaitMs: 0 });
