@@ -1,6 +1,5 @@
 /** Borrows one connection from a `pg` pool or client, and ends it if its state becomes unknown. */
 import type { Client, ClientBase, Pool, PoolClient } from 'pg';
-import { describeValue } from '../base/option-table.ts';
 import { usage } from '../errors.ts';
 
 /** The clients that are borrowed. A client reports a transaction only once the reply to its BEGIN has arrived. */
@@ -22,25 +21,21 @@ export class PostgresSession implements Disposable {
     this.#release = release;
     borrowed.add(client);
     client.on('error', this.#onError);
-    // Another caller would get the connection in the middle of this transaction.
-    if (release !== null) Object.assign(client, { release: rejectRelease });
   }
 
   /**
    * Returns a connection that is not in a transaction.
-   * @throws KeyvalError KV_USAGE if `db` is neither a pool nor a connected, idle client; the errors of `pool.connect`.
+   * @throws KeyvalError KV_USAGE if the client is not connected and idle; the errors of `pool.connect`.
    */
   static async borrow(db: Pool | ClientBase): Promise<PostgresSession> {
-    // `instanceof` would need to import pg, and would reject the objects of another copy of it.
-    const isPool = typeof (db as Pool | null)?.totalCount === 'number';
-    if (!isPool) {
-      requireClient(db as ClientBase);
-      if (borrowed.has(db as ClientBase)) {
-        const text =
-          'fenced: the client is running another fenced transaction; pass a pool for concurrent calls, and a group of locks instead of nesting calls';
-        throw usage(text);
-      }
+    if (borrowed.has(db as ClientBase)) {
+      const text =
+        'fenced: the client is running another fenced transaction; pass a pool for concurrent calls, and a group of locks instead of nesting calls';
+      throw usage(text);
     }
+    // `instanceof` would need to import pg, and would reject the objects of another copy of it.
+    const isPool = typeof (db as Pool).totalCount === 'number';
+    if (!isPool) requireClient(db as ClientBase);
     const session = isPool ? await PostgresSession.#checkOut(db as Pool) : new PostgresSession(db as Client, null);
     try {
       await session.#requireIdle();
@@ -72,6 +67,27 @@ export class PostgresSession implements Disposable {
       throw usage('fenced: the client is already in a transaction; end it first, because fenced starts its own');
   }
 
+  /**
+   * Calls `work` with a view of the client that rejects queries once `work` has ended. Such a query, as from another
+   * branch of a failed `Promise.all`, would commit without a fence, or join another caller's transaction.
+   */
+  async lend<T>(work: (client: Client) => T | PromiseLike<T>): Promise<T> {
+    const { client } = this;
+    let hasEnded = false;
+    const query = (...args: unknown[]): unknown =>
+      hasEnded ? rejectLateQuery(args.at(-1)) : Reflect.apply(client.query, client, args);
+    const view = new Proxy(client, {
+      get: (_client, name) =>
+        name === 'query' ? query : name === 'release' ? rejectRelease : Reflect.get(client, name),
+    });
+    borrowed.add(view);
+    try {
+      return await work(view);
+    } finally {
+      hasEnded = true;
+    }
+  }
+
   /** Rolls back the transaction, if there is one. Returns false if the connection is unusable. */
   async rollBack(): Promise<boolean> {
     if (this.failure === null) await this.client.query('ROLLBACK').catch(this.#onError);
@@ -92,9 +108,13 @@ export class PostgresSession implements Disposable {
 }
 
 function requireClient(client: ClientBase): void {
-  if (typeof client?.getTransactionStatus === 'function') return;
-  const text = `fenced requires a Pool or Client of a release of pg that has client.getTransactionStatus(), got ${describeValue(client)}; install pg@latest if yours is older`;
-  throw usage(text);
+  if (typeof client.getTransactionStatus !== 'function')
+    throw usage('fenced requires a release of pg that has client.getTransactionStatus(); install pg@latest');
+}
+
+function rejectLateQuery(callback: unknown): unknown {
+  const error = usage('fenced: the transaction has ended, so this query was not sent; await every query inside work');
+  return typeof callback === 'function' ? process.nextTick(callback, error) : Promise.reject(error);
 }
 
 function rejectRelease(): never {

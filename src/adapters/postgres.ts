@@ -63,6 +63,9 @@ export async function fenced<T>(
   work: (client: Client) => T | PromiseLike<T>,
   options: FencedOptions = {},
 ): Promise<T> {
+  if (typeof db?.query !== 'function')
+    throw usage(`fenced(db, fence, work): db must be a Pool or Client of pg, got ${describeValue(db)}`);
+  if (typeof fence === 'bigint') throw usage('fenced: fence must be a lock, got only its token; pass the lock itself');
   validateOptions(table, options);
   if (typeof work !== 'function') throw usage(`fenced: work must be a function, got ${describeValue(work)}`);
   const rows = rowsOf(fence);
@@ -76,7 +79,7 @@ export async function fenced<T>(
   let isCommitting = false;
   try {
     if (!(await begin(session, rows, options)) || !isHeld(fence)) throw fencedError(rows);
-    const result = await enclosing.run([...outer, { db, rowIds }], work, session.client);
+    const result = await enclosing.run([...outer, { db, rowIds }], () => session.lend(work));
     if (session.failure !== null) throw session.failure;
     if (session.client.getTransactionStatus() === 'I') {
       const text =

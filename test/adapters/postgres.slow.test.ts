@@ -427,3 +427,25 @@ withPostgres('16 checkouts whose holders pause beyond their leases sell no seat 
     t.true(sales.some(({ seat }) => seats.includes(seat)));
   }
 });
+
+withPostgres('a query that work sends after it has ended is rejected, and commits nothing', async (t) => {
+  const db = await database(t);
+  for (const target of [db.pool, await db.client()]) {
+    const branches: Promise<unknown>[] = [];
+    const failing = fenced(target, fence(1n), (sql) => {
+      branches.push(
+        sql.query('SELECT 1 / 0'),
+        sql
+          .query('SELECT 1')
+          .catch(nothing)
+          .then(() => sell(1)(sql)),
+      );
+      return Promise.all(branches);
+    });
+    await t.throwsAsync(failing, { message: /division by zero/ });
+    await t.throwsAsync(branches[1] as Promise<unknown>, { code: 'KV_USAGE', message: /has ended/ });
+    const leaked = await fenced(target, fence(1n), (sql) => sql);
+    t.like(await new Promise((resolve) => leaked.query('INSERT INTO sale VALUES (2)', resolve)), { code: 'KV_USAGE' });
+  }
+  t.deepEqual(await db.sold(), []);
+});

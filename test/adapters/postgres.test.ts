@@ -7,7 +7,7 @@ import { readText } from '../helpers/manual.ts';
 import { FileNode } from '../helpers/node.ts';
 
 const node = new FileNode();
-const unused = { totalCount: 0 } as Pool;
+const unused = { totalCount: 0, query() {} } as Pool;
 const valid = { key: 'a', fullKey: 'a', token: 1n };
 const work = (): void => undefined;
 
@@ -45,6 +45,8 @@ test('fenced rejects fences without a full name, and other invalid arguments', a
     [/idleTimeoutMs/, unused, valid, work, { idleTimeoutMs: '1' }],
     [/Pool or Client/, 'postgres://db', valid, work],
     [/Pool or Client/, undefined, valid, work],
+    [/Pool or Client/, valid, unused, work],
+    [/only its token/, unused, 1n, work],
   ];
   for (const [message, ...args] of cases)
     await t.throwsAsync(Reflect.apply(fenced, undefined, args), { code: 'KV_USAGE', message });
