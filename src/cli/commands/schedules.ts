@@ -3,7 +3,7 @@ import { printable } from '../../base/printable.ts';
 import type { ScheduleInfo } from '../../client/admin/schedule-info.ts';
 import { missingScheduleError, SCHEDULES_LISTED_MAX } from '../../client/admin/schedules.ts';
 import { formatKey } from '../../client/input/key-in-errors.ts';
-import type { ScheduleHistoryEntry } from '../../client/recipes/schedule-state.ts';
+import { RESTORED_TEXT, type ScheduleHistoryEntry } from '../../client/recipes/schedule-state.ts';
 import { ExitCode, type KeyvalError, usage } from '../../errors.ts';
 import { timeText } from '../locks/text.ts';
 import type { Command } from '../shared/command.ts';
@@ -153,7 +153,9 @@ function adviceFor({ name, last, manual }: ScheduleInfo): string {
   const problem = `${formatKey(name)} has failed`;
   if (last?.result !== 'failed' || manual?.result === 'requested' || manual?.result === 'running')
     return `${problem}, and another run is pending; see: ${commandFor('history', name)}`;
-  return `${problem}; repeat it with: ${commandFor('run', name)} --occurrence ${formatTime(last.scheduledAtMs)}`;
+  const command = `${commandFor('run', name)} --occurrence ${formatTime(last.scheduledAtMs)}`;
+  if (last.error !== RESTORED_TEXT) return `${problem}; repeat it with: ${command}`;
+  return `${problem}: ${RESTORED_TEXT}; if your own records show that it did not, run it with: ${command} --force`;
 }
 
 /** Returns a command that is safe to paste into a shell. A name that could not be pasted is left to the operator. */

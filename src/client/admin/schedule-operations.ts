@@ -25,6 +25,7 @@ export interface RunScheduleOptions {
 }
 
 const table = new OptionTable<RunScheduleOptions>('runSchedule', { scheduledAtMs: number, force: flag });
+const FORCE_ADVICE = 'check your own records, and if it has not, use the option force (--force in the command)';
 /** The earliest accepted time, which is the start of 1971. A smaller number was probably given in seconds. */
 const TIME_MS_MIN = 31_536_000_000;
 
@@ -132,14 +133,12 @@ export class ScheduleOperations {
       );
     if (!force && timeMs <= (await this.#records.readRestoreTime()))
       throw this.#conflictError(
-        `was restored from a backup, and may have succeeded for ${time} after that was made; to run it anyway, use the option force`,
+        `was restored from a backup, and may have succeeded for ${time} after that was made; ${FORCE_ADVICE}`,
       );
     if (isKnown) return;
     const isMissed = timeMs >= (nextAtMs ?? Infinity);
     if (!isMissed && !isSkipped && !force)
-      throw this.#conflictError(
-        `has no record for ${time}, which may have succeeded; to run it anyway, use the option force`,
-      );
+      throw this.#conflictError(`has no record for ${time}, which may have succeeded; ${FORCE_ADVICE}`);
     // The schedule itself runs only the latest missed occurrence.
     if (isMissed && findOccurrenceAfter(spec, timeMs) + OVERDUE_MS > this.#nowMs)
       throw this.#conflictError(

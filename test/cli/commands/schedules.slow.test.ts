@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import test from 'ava';
-import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
+import { RESTORED_TEXT, scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
 import { until } from '../../../tools/until.ts';
 import { connect } from '../../helpers/connect.ts';
 import { FAILED_AT_MS, storeFailedSchedule, YEARLY } from '../../helpers/failed-schedule.ts';
@@ -94,4 +94,11 @@ test('an occurrence without a record needs force, in the CLI and over HTTP', asy
   const url = `http://${address}/schedules/run?name=b&scheduledAtMs=${time.getTime()}`;
   t.is((await fetch(url, { method: 'POST' })).status, 409);
   t.is((await fetch(`${url}&force=true`, { method: 'POST' })).status, 200);
+});
+
+test('the advice for an occurrence that was skipped after a restore says to check the records first', async (t) => {
+  const { address } = await readyNode(t, { partitions: 1 });
+  await using kv = await connect(address);
+  await storeFailedSchedule(kv, 'payout', RESTORED_TEXT);
+  t.regex((await keyval(t, address, ['schedules'])).stderr, /if your own records show that it did not, .* --force$/m);
 });
