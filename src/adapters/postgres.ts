@@ -25,6 +25,8 @@ const ATTEMPTS_MAX = 1000;
 
 const SqlState = {
   serializationFailure: '40001',
+  noTransaction: '25P01',
+  failedTransaction: '25P02',
   idleTimeout: '25P03',
   undefinedTable: '42P01',
   /** The account lacks a privilege, or may use no schema of its search path. */
@@ -79,23 +81,26 @@ export async function fenced<T>(
   let isCommitting = false;
   try {
     if (!(await begin(session, rows, options)) || !isHeld(fence)) throw fencedError(rows);
+    rowsOf(fence); // A lock may have been converted to a shared mode during the wait.
     const result = await enclosing.run([...outer, { db, rowIds }], () => session.lend(work));
     if (session.failure !== null) throw session.failure;
-    if (session.client.getTransactionStatus() === 'I') {
-      const text =
-        'fenced: work ended the transaction, so its later queries had no fence; remove its COMMIT or ROLLBACK';
-      throw new KeyvalError('KV_USAGE', text, { outcome: 'unknown' });
-    }
     isCommitting = true;
-    if ((await session.client.query('COMMIT')).command === 'COMMIT') return result;
-    isCommitting = false;
-    const text =
-      'fenced: PostgreSQL rolled the transaction back, because work ignored a failed query; rethrow its error, or use a SAVEPOINT';
-    throw usage(text);
+    // COMMIT alone would report success without a transaction, and only a rollback for a failed one.
+    await session.client.query('SAVEPOINT keyval_commit; COMMIT');
+    return result;
   } catch (cause) {
     const isConnected = await session.rollBack();
     if ([cause, session.failure].some((error) => sqlStateOf(error) === SqlState.idleTimeout))
       throw isHeld(fence) ? idleError(cause) : fencedError(rows, cause);
+    if (isCommitting && sqlStateOf(cause) === SqlState.noTransaction) {
+      const text =
+        'fenced: work ended the transaction, so its later queries had no fence; remove its COMMIT or ROLLBACK';
+      throw new KeyvalError('KV_USAGE', text, { outcome: 'unknown' });
+    }
+    if (isCommitting && sqlStateOf(cause) === SqlState.failedTransaction)
+      throw usage(
+        'fenced: PostgreSQL rolled the transaction back, because work ignored a failed query; rethrow its error, or use a SAVEPOINT',
+      );
     // A commit has certainly failed only if PostgreSQL rejected it and retained the connection.
     if (isCommitting && !(isConnected && sqlStateOf(cause) !== '')) {
       const text = `fenced: PostgreSQL did not confirm the commit (${(cause as Error).message}); read the data before you retry`;

@@ -295,6 +295,7 @@ withPostgres('fenced fails if work ignores a failed query, ends the transaction 
   const misuses: [RegExp, (sql: pg.Client) => unknown][] = [
     [/ignored a failed query/, (sql) => sql.query('SELECT 1 / 0').catch(nothing)],
     [/ended the transaction/, (sql) => sql.query('ROLLBACK')],
+    [/ended the transaction/, (sql) => void sql.query('ROLLBACK')],
     [/release\(\)/, (sql) => (sql as pg.PoolClient).release()],
   ];
   for (const [message, misuse] of misuses)

@@ -7,7 +7,7 @@ import { readText } from '../helpers/manual.ts';
 import { FileNode } from '../helpers/node.ts';
 
 const node = new FileNode();
-const unused = { totalCount: 0, query() {} } as Pool;
+const unused = { totalCount: 0, query() {} } as unknown as Pool;
 const valid = { key: 'a', fullKey: 'a', token: 1n };
 const work = (): void => undefined;
 
