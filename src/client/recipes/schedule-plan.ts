@@ -60,6 +60,8 @@ export const SKEW_MS_MAX = 3_600_000;
 const WAIT_MS_MAX = 86_400_000;
 /** An upper bound for the difference between two versions of a zone's rules. */
 const SHIFT_MS_MAX = 3 * 3_600_000;
+/** The longest time for which a process lets the others go first (C49). */
+const TURN_MS_MAX = 2000;
 /** How many interruptions of an occurrence or a manual run do not count as attempts. A job may cause its own shutdown. */
 export const FREE_INTERRUPTIONS = 3;
 const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, disputedAtMs: null };
@@ -167,16 +169,15 @@ export function failed(
   return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
 }
 
-/** @internal Returns a state whose retry waits for `delayMs`, or for half of the time in which it can still start. */
-export function postponeRetry(
-  state: Started,
-  nowMs: number,
-  delayMs: number,
-  policy: Policy = DEFAULT_POLICY,
-): Started {
-  if (state.retryAtMs === null) return state;
-  const leftMs = Math.min(state.nextAtMs ?? Infinity, state.last.scheduledAtMs + policy.maxLateMs) - nowMs;
-  return { ...state, retryAtMs: Math.max(state.retryAtMs, nowMs + Math.floor(Math.min(delayMs, leftMs / 2))) };
+/** @internal Returns a state whose retry waits until `untilMs`, as far as that leaves time for the later attempts. */
+export function postponeRetry(state: Started, untilMs: number, policy: Policy = DEFAULT_POLICY): Started {
+  const { retryAtMs, nextAtMs, last } = state;
+  if (retryAtMs === null) return state;
+  let spareMs = Math.min(nextAtMs ?? Infinity, last.scheduledAtMs + policy.maxLateMs) - retryAtMs - TURN_MS_MAX;
+  for (let retries = state.retries - 1; retries > 0; retries -= 1)
+    spareMs -= (last.durationMs ?? 0) + retryDelayMs(policy, retries) + TURN_MS_MAX;
+  // A run can take longer than its predecessor, so half of the spare time remains.
+  return { ...state, retryAtMs: Math.max(retryAtMs, Math.floor(Math.min(untilMs, retryAtMs + spareMs / 2))) };
 }
 
 /**

@@ -336,7 +336,7 @@ class Scheduler {
       result = failed(state, ended.error, ended.durationMs, this.#nowMs, this.#caller.policy);
       // Without a watch, the others learn of the failure at their next poll. An earlier retry would stay in this process.
       const pollMs = Math.min(POLLS.capMs, 3 * (ended.durationMs ?? 0));
-      if (this.#control.isPolled) result = postponeRetry(result, this.#nowMs, pollMs, this.#caller.policy);
+      if (this.#control.isPolled) result = postponeRetry(result, this.#nowMs + pollMs, this.#caller.policy);
     }
     if (failure !== null) reportAttempt(this.#job, failure.error, ended, isFinalFailure(result));
     await this.#record({ ...entry, ...ended }, () => this.#records.endAttempt(result));

@@ -1,7 +1,7 @@
 /** The decisions of a schedule in seeded random histories. Each step stands for one hold of the lock. */
 import assert from 'node:assert/strict';
 import test from 'ava';
-import { type Caller, failed, observe, plan } from '../../../src/client/recipes/schedule-plan.ts';
+import { type Caller, failed, observe, plan, postponeRetry } from '../../../src/client/recipes/schedule-plan.ts';
 import { parseState, type ScheduleState } from '../../../src/client/recipes/schedule-state.ts';
 import { parseTimes } from '../../../src/client/recipes/schedule-times.ts';
 import type { TimeZone } from '../../../src/client/recipes/schedule-zone.ts';
@@ -174,4 +174,12 @@ test('a stored occurrence without an offset is not repeated after a deployment t
         localRuns('0 2 * * *', () => [8]),
       );
     }
+});
+
+test('a retry is postponed only as far as the later attempts still fit before the next occurrence', (t) => {
+  const policy = { attempts: 4, retryDelaysMs: [100], maxLateMs: Infinity };
+  const last = { scheduledAtMs: 0, attempt: 1, result: 'failed', durationMs: 4000, error: 'no' } as const;
+  const state = { spec: '', sinceMs: 0, last, atMostOnce: false, retries: 3, retryAtMs: 4100, disputedAtMs: null };
+  const retryAt = (nextAtMs: number) => postponeRetry({ ...state, nextAtMs }, 14_000, policy).retryAtMs;
+  t.deepEqual([15_000, 20_000, HOUR].map(retryAt), [4100, 4950, 14_000]);
 });
