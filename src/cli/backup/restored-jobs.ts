@@ -5,17 +5,18 @@
 import { rangeStartsWith } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
-import type { WireRowReader } from '../../base/wire-rows.ts';
+import { WireRowReader } from '../../base/wire-rows.ts';
 import { parseStateKey, type StateKey } from '../../client/input/recipe-names.ts';
-import { scheduleKeys } from '../../client/recipes/schedule-state.ts';
+import { parseControl, scheduleKeys } from '../../client/recipes/schedule-state.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
+import type { Row } from '../bulk/row-writer.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
 
 const KEEP_BYTES: Buffer = Buffer.from(KEEP_SUFFIX);
-const JOB_STATES: readonly StateKey['state'][] = ['schedule', 'scheduleRestore', 'period'];
+const JOB_STATES: readonly StateKey['state'][] = ['schedule', 'scheduleControl', 'scheduleRestore', 'period'];
 const NAMED_MAX = 100;
 
 /** Returns the job that a row's key belongs to, or null if a restore treats the key like any other. */
@@ -41,26 +42,45 @@ export class RestoredJobs {
   }
 
   /**
-   * Stores the time of the restore unless the schedule has a state. Call it before the state is written, so that no
-   * process finds the state without it, even after an interrupted restore. Returns whether this restore has marked it.
+   * Restores a row of a schedule through `write`. If that will create the state or a request for a manual run, the time
+   * of the restore is stored first, so that no process finds them without it, even after an interrupted restore.
    */
-  async mark(name: string, timeoutMs: number): Promise<boolean> {
-    const { state, restore } = scheduleKeys(name);
-    try {
-      // This deletes nothing. Unlike a read, it needs only the permission to write.
-      await this.#client.delete(state, { ifRevision: 0n, timeoutMs });
-    } catch (error) {
-      if (error instanceof KeyvalError && error.code === 'KV_CONFLICT') return this.#marked.has(name);
-      throw error;
+  async restoreSchedule<Outcome extends string>(
+    { name, state: kind }: StateKey,
+    { value }: Row,
+    timeoutMs: number,
+    write: () => Promise<Outcome>,
+  ): Promise<Outcome | 'restored' | 'same'> {
+    const isControl = kind === 'scheduleControl';
+    if (isControl && parseControl(Buffer.from(value).toString()).manual?.result !== 'requested') return await write();
+    const { state, control, restore } = scheduleKeys(name);
+    if (await this.#isMissing(isControl ? control : state, timeoutMs)) {
+      await this.#client.put(restore, Buffer.from(`${Math.floor(systemClock.unixMs())}`), { timeoutMs });
+      this.#marked.add(name);
     }
-    await this.#client.put(restore, Buffer.from(`${Math.floor(systemClock.unixMs())}`), { timeoutMs });
-    this.#marked.add(name);
-    return true;
+    // The time of this restore takes the place of an earlier one in the backup.
+    if (kind === 'scheduleRestore') return this.#marked.has(name) ? 'restored' : 'same';
+    const outcome = await write();
+    // A restore that was interrupted has not named its schedules.
+    if (outcome === 'restored' || (outcome === 'same' && !(await this.#isMissing(restore, timeoutMs))))
+      this.schedules.add(name);
+    return outcome;
   }
 
-  onRestored({ name, state }: StateKey): void {
-    if (state === 'schedule') this.schedules.add(name);
-    if (state === 'period') this.oncePerJobs.add(name);
+  /** The request deletes nothing. Unlike a read, it needs only the permission to write. */
+  async #isMissing(key: string, timeoutMs: number): Promise<boolean> {
+    try {
+      await this.#client.delete(key, { ifRevision: 0n, timeoutMs });
+      return true;
+    } catch (error) {
+      if (error instanceof KeyvalError && error.code === 'KV_CONFLICT') return false;
+      throw error;
+    }
+  }
+
+  /** Takes note of the records of `oncePer` jobs in a batch that has created keys. */
+  onPeriodsRestored(rows: Uint8Array): void {
+    for (const row = new WireRowReader(rows); row.next();) this.oncePerJobs.add((jobRecordOf(row) as StateKey).name);
   }
 
   /** Returns what the operator must know before the applications start. */

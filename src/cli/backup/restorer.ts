@@ -7,7 +7,6 @@ import { hash } from 'node:crypto';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import type { RowBatch } from '../../bulk/row-batches.ts';
-import type { StateKey } from '../../client/input/recipe-names.ts';
 import type { BackupRows } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -37,8 +36,8 @@ interface Batch extends RowBatch {
   readonly reducesTtls: boolean;
   /** True if the keys have expired, but are restored because of `--keep-expired`. */
   readonly isKeptExpired: boolean;
-  /** True for the records of jobs, which are restored one by one. */
-  readonly isOfJobs?: boolean;
+  /** The records of `oncePer` jobs have batches of their own, and those of schedules are restored one by one. */
+  readonly kind: 'keys' | 'periods' | 'schedules';
 }
 
 const BATCH_ROWS_MAX = 512;
@@ -97,20 +96,23 @@ export class Restorer {
   #batchesOf({ bytes, hasTtls }: BackupRows): Batch[] {
     const { rateLimiter, expiry } = this.#options;
     const rowsMax = Math.min(BATCH_ROWS_MAX, rateLimiter.batchSize);
-    const live = this.#batches.createBatcher(rowsMax, bytes.length);
-    const expired = this.#batches.createBatcher(rowsMax, 0);
-    const jobs = this.#batches.createBatcher(rowsMax, 0);
+    const createGroup = (kind: Batch['kind'], isKeptExpired = false, size = 0) => ({
+      batcher: this.#batches.createBatcher(rowsMax, size),
+      fields: { kind, isKeptExpired, reducesTtls: hasTtls && !expiry.keepsExpired },
+    });
+    const [live, expired] = [createGroup('keys', false, bytes.length), createGroup('keys', true)];
+    const [periods, schedules] = [createGroup('periods'), createGroup('schedules')];
     const mayKeep = hasTtls && expiry.keepsExpired;
     for (const row = new WireRowReader(bytes); row.next();) {
-      const batcher = jobRecordOf(row) !== null ? jobs : mayKeep && expiry.remainingMs(row) === null ? expired : live;
-      batcher.add(row, hashSlot(bytes, row.keyStart, row.keyEnd), 0);
+      const job = jobRecordOf(row);
+      const isKept = mayKeep && expiry.remainingMs(row) === null;
+      const group =
+        job !== null && job.state !== 'period' ? schedules : isKept ? expired : job === null ? live : periods;
+      group.batcher.add(row, hashSlot(bytes, row.keyStart, row.keyEnd), 0);
     }
-    const reducesTtls = hasTtls && !expiry.keepsExpired;
-    return [
-      ...live.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: false })),
-      ...expired.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: true })),
-      ...jobs.finish().map((batch) => ({ ...batch, reducesTtls, isKeptExpired: false, isOfJobs: true })),
-    ];
+    return [live, expired, periods, schedules].flatMap(({ batcher, fields }) =>
+      batcher.finish().map((batch) => ({ ...batch, ...fields })),
+    );
   }
 
   #start(batch: Batch): void {
@@ -131,7 +133,7 @@ export class Restorer {
   async #write(batch: Batch): Promise<void> {
     const attempts = new Attempts(this.#options);
     const different =
-      batch.lines.length === 1 || batch.isOfJobs
+      batch.lines.length === 1 || batch.kind === 'schedules'
         ? null
         : await attempts.run('restoring keys', ({ timeoutMs }) => this.#attempt(batch, timeoutMs));
     if (different === null) await this.#restoreEach(batch.rows);
@@ -156,6 +158,7 @@ export class Restorer {
     counts.same += same;
     counts.different += different;
     counts.expired += batch.lines.length - count;
+    if (batch.kind === 'periods' && written > 0) this.jobs.onPeriodsRestored(rows);
     if (batch.isKeptExpired) counts.keptExpired += written;
     return different;
   }
@@ -174,7 +177,10 @@ export class Restorer {
   #restoreEach(rows: Uint8Array): Promise<void> {
     return this.#forEach(rows, async (row, { timeoutMs }) => {
       const job = jobRecordOf({ bytes: row.key, keyStart: 0, keyEnd: row.key.length });
-      const outcome = await (job === null ? this.#restoreRow(row, timeoutMs) : this.#restoreJob(job, row, timeoutMs));
+      const write = (): Promise<Outcome> => this.#restoreRow(row, timeoutMs);
+      const isSchedule = job !== null && job.state !== 'period';
+      const outcome = await (isSchedule ? this.jobs.restoreSchedule(job, row, timeoutMs, write) : write());
+      if (job?.state === 'period' && outcome === 'restored') this.jobs.oncePerJobs.add(job.name);
       this.counts[outcome] += 1;
       if (outcome === 'different') this.#report(row.key);
     });
@@ -192,15 +198,6 @@ export class Restorer {
 
   #forEach(rows: Uint8Array, attempt: RowTask['attempt']): Promise<void> {
     return forEachRow(rows, this.#options, { concurrency: BATCH_ROWS_MAX, describe: () => 'restoring keys', attempt });
-  }
-
-  async #restoreJob(job: StateKey, row: Row, timeoutMs: number): Promise<Outcome> {
-    const isMarked = job.state !== 'period' && (await this.jobs.mark(job.name, timeoutMs));
-    // The time of this restore takes the place of an earlier one in the backup.
-    if (job.state === 'scheduleRestore') return isMarked ? 'restored' : 'same';
-    const outcome = await this.#restoreRow(row, timeoutMs);
-    if (outcome === 'restored') this.jobs.onRestored(job);
-    return outcome;
   }
 
   async #restoreRow(row: Row, timeoutMs: number): Promise<Outcome> {

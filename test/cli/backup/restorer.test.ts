@@ -129,6 +129,19 @@ test('C50: a restore marks and names only the jobs whose records it creates, and
   const mark = await client.getEntry(created.restore);
   t.true(Number(Buffer.from(mark?.value ?? []).toString()) >= startMs);
   t.is(await client.get(existing.restore), null);
-  t.deepEqual(await restore(client, rows), { counts: { ...NONE, same: 5, expired: 1 }, notes: [] });
+  t.deepEqual(await restore(client, rows), { counts: { ...NONE, same: 5, expired: 1 }, notes: notes.slice(0, 1) });
   t.deepEqual(await client.getEntry(created.restore), mark);
+});
+
+test('C50: a restore marks a running schedule whose manual request it brings back, and batches oncePer records', async (t) => {
+  const client = await clientOf(t);
+  const { state, control, restore: mark } = scheduleKeys('mail');
+  const before = await client.put(state, Buffer.from('{}'));
+  const manual = { requestedAtMs: 1, scheduledAtMs: 1, attempt: 0, result: 'requested', durationMs: null, error: null };
+  const periods = ['a', 'b', 'c'].map((name): RowParts => [stateKey(name, 'period', '1000-7'), 'done']);
+  t.regex((await restore(client, periods)).notes.join(), /3 oncePer jobs, .*: 'a', 'b', 'c'$/);
+  t.is(await client.put(state, Buffer.from('{}')), before + 2n);
+  const { notes } = await restore(client, [[control, JSON.stringify({ pausedAtMs: null, failingAtMs: null, manual })]]);
+  t.regex(notes.join(), /1 schedule, .*: 'mail'$/);
+  t.not(await client.get(mark), null);
 });
