@@ -1,4 +1,5 @@
 /** Implements `idempotent`: a lock on `ID/.keep`, and a record of the work in the same key (C51). */
+import { onAbort } from '../../base/abort-listeners.ts';
 import { bytes, describeValue, number, OptionTable, text } from '../../base/option-table.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage, withKey } from '../../errors.ts';
@@ -66,6 +67,8 @@ export type Jsonified<T> = unknown extends T
 
 /** How long a call waits for an ID whose work seems to be its own caller. The async context is only a hint (L22). */
 const NESTED_WAIT_MS = 2000;
+/** The range of the interval at which a queued call reads the record. Within it, the interval is half of the TTL. */
+const POLL_MS = { min: 100, max: 3000 } as const;
 
 const table = new OptionTable<IdempotentOptions>('idempotent', {
   ...requestKinds,
@@ -100,9 +103,13 @@ export async function idempotent<T>(
   const read = (): Promise<Uint8Array | null> => view.getFresh(key, request);
 
   using waiting = core.drain.enter([]);
-  const seen = parseRecord(key, await read(), hash);
-  if (seen?.state === 'done' || seen?.state === 'lost') return resultOf(key, seen);
-  const final = await runLocked(core, key, lockOptions, async (lock) => {
+  const readFinal = async (): Promise<IdempotencyRecord | null> => {
+    const record = parseRecord(key, await read(), hash);
+    return record?.state === 'done' || record?.state === 'lost' ? record : null;
+  };
+  const seen = await readFinal();
+  if (seen !== null) return resultOf(key, seen);
+  const final = await runLocked(core, key, { ...lockOptions, ttlMs }, readFinal, async (lock) => {
     waiting[Symbol.dispose](); // From here on, a shutdown waits for the job, which may itself await `close`.
     const { content } = lock;
     const earlier = parseRecord(key, content === null ? await read() : content.bytes, hash);
@@ -122,22 +129,56 @@ export async function idempotent<T>(
   return resultOf(key, final);
 }
 
-/** Runs `job` under the lock. Unlike `Client.lock`, it returns the job's record even if the lock is lost afterwards. */
+/**
+ * Runs `job` under the lock. Unlike `Client.lock`, it returns the job's record even if the lock is lost afterwards. The
+ * lock of finished work can pass to a duplicate that has died, so the wait also ends when `readFinal` finds a record.
+ */
 async function runLocked(
   core: ClientCore<unknown>,
   key: string,
-  options: LockOptions,
+  { ttlMs, signal, ...options }: LockOptions & { readonly ttlMs: number },
+  readFinal: () => Promise<IdempotencyRecord | null>,
   job: (lock: Lock<unknown>) => Promise<IdempotencyRecord>,
 ): Promise<IdempotencyRecord> {
   const { waitMs = Number.POSITIVE_INFINITY } = options;
   const isNested = waitMs > NESTED_WAIT_MS && Body.current?.lockOn(keyText(key), core.flows) !== undefined;
-  const call = new LockCall(core, true, key, isNested ? { ...options, waitMs: NESTED_WAIT_MS } : options);
-  let outcome: Promise<IdempotencyRecord> | undefined;
+  const waiting = new AbortController();
+  const call = new LockCall(core, true, key, {
+    ...options,
+    ...(isNested && { waitMs: NESTED_WAIT_MS }),
+    signal: waiting.signal,
+  });
+  let outcome: Promise<IdempotencyRecord> | IdempotencyRecord | null = null;
+  let isQueued = true;
+  const { timers } = core.dispatcher.ports;
+  const pollMs = Math.min(POLL_MS.max, Math.max(POLL_MS.min, Math.floor(ttlMs / 2)));
+  const poll = async (): Promise<void> => {
+    const record = await readFinal().catch(() => null); // The request for the lock reports every error that matters.
+    if (!isQueued) return;
+    outcome = record;
+    if (record !== null) return waiting.abort();
+    timer = timers.after(pollMs, () => void poll());
+  };
+  let timer = timers.after(pollMs, () => void poll());
+  if (signal?.aborted) waiting.abort(signal.reason);
+  const unlisten = signal && onAbort(signal, () => waiting.abort(signal.reason));
+  const endWait = (): void => {
+    isQueued = false;
+    timer.cancel();
+    unlisten?.();
+  };
   try {
-    return await call.run((lock) => (outcome = job(lock)), true);
+    return await call.run((lock) => {
+      endWait();
+      outcome ??= job(lock);
+      return outcome;
+    }, true);
   } catch (error) {
-    if (outcome !== undefined) return await outcome;
-    if (!isNested || (error as KeyvalError).code !== 'KV_LOCK_BUSY') throw error;
+    endWait();
+    const isBusy = (error as KeyvalError | null)?.code === 'KV_LOCK_BUSY';
+    if (isBusy) outcome ??= await readFinal().catch(() => null);
+    if (outcome !== null) return await outcome;
+    if (!isNested || !isBusy) throw error;
     const message = `a call of idempotent has waited ${NESTED_WAIT_MS} ms for ${formatKey(key)}, whose work seems to be its own caller; give the inner step another ID; ${FLOW_ADVICE}`;
     throw withKey(new KeyvalError('KV_DEADLOCK', message, { cause: error }), key);
   }

@@ -146,18 +146,9 @@ export class Requester<V> {
     return keys.length === 0 ? values : promise;
   }
 
-  /**
-   * Like `getEntry`, for a value that was too large for a page of a scan. The read does not count as a use of the key.
-   */
-  getListedEntry(key: Key, options: ReadOptions): Promise<Entry<V> | null> {
+  /** Reads the stored bytes of an entry whose value a page lacks. The read does not count as a use of the key. */
+  getListedEntry(key: Key, options: ReadOptions): Promise<Entry<Uint8Array> | null> {
     return this.request(op.GETK, key, null, Shape.entry, options, (operation) => {
-      operation.flags = this.readFlags(options) | LISTING_FLAG;
-    });
-  }
-
-  /** Like `getListedEntry`, for the stored bytes. */
-  getListedBytes(key: Key, options: ReadOptions): Promise<Uint8Array | null> {
-    return this.request(op.GETK, key, null, Shape.value, options, (operation) => {
       operation.flags = this.readFlags(options) | LISTING_FLAG;
       operation.codec = rawBytesCodec;
     });

@@ -2,14 +2,14 @@
 
 import { keyAfter } from '../../base/byte-order.ts';
 import { bytes, flag, type Kinds, number, OptionTable } from '../../base/option-table.ts';
-import { type KeyvalError, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
 import { RNGE } from '../../protocol/opcode.ts';
 import { RangeFlag } from '../../protocol/range-codec.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
-import type { Codec } from '../input/codecs.ts';
+import { type Codec, decodeValue } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { isOwnRecord } from '../input/recipe-names.ts';
 import { type ReadOptions, readKinds, validateOptions } from '../input/request-options.ts';
@@ -84,22 +84,30 @@ export async function* listEntries<V>(
   const { router } = requester.core.dispatcher;
   for await (const entries of pagesOf(router, reader, span, method === 'scan', () => wanted + omitted)) {
     const isRecord = createReadAhead(entries, async (entry) => {
-      const value = await requester.getListedBytes(entry.keyBytes, largeRead);
-      return isOwnRecord(entry, value, prefixBytes) !== false; // The key may have been deleted since.
+      const found = await requester.getListedEntry(entry.keyBytes, largeRead);
+      return found === null || isOwnRecord(entry, found.value, prefixBytes) === true;
     });
     for (const [index, listed] of entries.entries()) {
-      if (listed.isHidden || (listed.isHidden === null && (await isRecord(listed, index)))) {
+      if (listed.isHidden || (needsReadAhead(listed) && (await isRecord(listed, index)))) {
         omitted += 1;
         continue;
       }
-      if (listed.isHidden === null) delete listed.isHidden;
-      const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
-      if (entry === null) continue;
-      yield entry;
+      const mayBeRecord = listed.isHidden === null;
+      if (mayBeRecord) delete listed.isHidden;
+      if (listed.large) {
+        const found = await requester.getListedEntry(listed.keyBytes, largeRead);
+        if (found === null || (mayBeRecord && isOwnRecord(listed, found.value, prefixBytes))) continue;
+        yield withLargeValue(listed, found, requester.settings.codec as Codec<V>);
+      } else yield listed;
       wanted -= 1;
       if (wanted === 0) return;
     }
   }
+}
+
+/** Returns true if the value decides whether the entry is hidden, and the listing does not download it anyway. */
+function needsReadAhead({ isHidden, large }: PageEntry<unknown>): boolean {
+  return isHidden === null && !large;
 }
 
 /**
@@ -113,7 +121,7 @@ function createReadAhead<V>(
   let reads = new Map<PageEntry<V>, Promise<boolean>>();
   return (entry, index) => {
     if (!reads.has(entry)) {
-      const next = entries.slice(index, index + LOOKAHEAD).filter(({ isHidden }) => isHidden === null);
+      const next = entries.slice(index, index + LOOKAHEAD).filter(needsReadAhead);
       reads = new Map(next.map((one) => [one, read(one)]));
       for (const reading of reads.values()) reading.catch(() => undefined); // The caller may stop before an entry.
     }
@@ -171,18 +179,11 @@ function createReader<V>(
   };
 }
 
-/** Fetches a value that a page did not include with a separate read. Returns null if the key has been deleted since. */
-async function fetchValue<V>(
-  requester: Requester<V>,
-  entry: ScannedEntry<V>,
-  options: ReadOptions,
-): Promise<ScannedEntry<V> | null> {
-  let found: Entry<V> | null;
+/** Returns the entry with its downloaded value, or with an `error` if the codec rejects that. */
+function withLargeValue<V>(entry: ScannedEntry<V>, found: Entry<Uint8Array>, codec: Codec<V>): ScannedEntry<V> {
   try {
-    found = await requester.getListedEntry(entry.keyBytes, options);
+    return { ...entry, ...found, value: decodeValue(codec, found.value, entry.keyBytes) };
   } catch (error) {
-    if ((error as KeyvalError).code !== 'KV_USAGE') throw error;
     return withoutValue(entry, error);
   }
-  return found && { ...entry, ...found };
 }

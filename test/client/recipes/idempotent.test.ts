@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { z } from 'zod';
 import type { Client, IdempotentRun, KeyvalError } from '../../../src/index.ts';
+import { GETK } from '../../../src/protocol/opcode.ts';
 import { type TestCluster, testCluster } from '../../../src/testing/index.ts';
 
 const HOUR = { ttlMs: 3_600_000 };
@@ -353,4 +354,35 @@ test("a listing with the string codec retains a key that an application has set 
   await using mirror = await webhooks.mirror();
   t.deepEqual([...mirror], [['own/.keep', 'done']]);
   for (const view of [a, webhooks]) t.deepEqual(await Array.fromAsync(view.scan(), ({ value }) => value), ['done']);
+});
+
+for (const options of [{ ...HOUR, waitMs: 1000 }, { ttlMs: 2000 }])
+  test(`a duplicate that is queued behind a dead one gets the result: ${JSON.stringify(options)}`, async (t) => {
+    const { cluster, a, b } = await setUp(t);
+    const [dying, work] = [await cluster.client(), Promise.withResolvers<string>()];
+    const first = a.idempotent('id', options, () => work.promise);
+    await cluster.advance(10);
+    dying.idempotent('id', options, fail).catch(() => undefined);
+    await cluster.advance(10);
+    const last = b.idempotent('id', options, fail);
+    await cluster.advance(10);
+    await cluster.crash(dying);
+    work.resolve('sent');
+    await cluster.advance(1500);
+    t.deepEqual(await Promise.all([first, last]), ['sent', 'sent']);
+  });
+
+test('a listing downloads each large value of a key that ends with /.keep once, and only when it gets there', async (t) => {
+  const { a } = await setUp(t);
+  for (const name of ['a', 'b', 'c']) await a.put(`files/${name}/.keep`, name.repeat(100_000));
+  const [submit, read] = [a.dispatcher.submit.bind(a.dispatcher), [] as string[]];
+  a.dispatcher.submit = (operation) => {
+    if (operation.opcode === GETK) read.push(Buffer.from(operation.key).toString());
+    return submit(operation);
+  };
+  t.deepEqual(await Array.fromAsync(a.range({ prefix: 'files/' }), ({ value }) => [value?.[0], read.length]), [
+    ['a', 1],
+    ['b', 2],
+    ['c', 3],
+  ]);
 });
