@@ -164,8 +164,7 @@ export class Failures {
       await delay(this.#timers, TRIAL_MS_MIN, this.#signal);
       const evidence = this.#listEvidence();
       const own = evidence.filter(([hash]) => this.#isOwn(hash));
-      // Clearing the other members' items now would move them once more, just before they return too.
-      if (own.length === 0 && this.#returns.keys().some(this.#isOwn)) continue;
+      if (own.length === 0 && (await this.#tryEarlyReturn())) continue;
       const trials = largestOf(
         (own.length > 0 ? own : evidence).map(([, series]) => series.trials),
         0,
@@ -180,6 +179,16 @@ export class Failures {
       }
       for (const [hash] of evidence) this.#clear(hash);
     }
+  }
+
+  /** Takes back one item that is about to return, and the others if it works. Returns false if there is none. */
+  async #tryEarlyReturn(): Promise<boolean> {
+    const [sample = -1, ...others] = this.#returns.keys().filter(this.#isOwn);
+    const series = this.#series.get(sample);
+    if (series === undefined) return false;
+    series.returns -= 1;
+    if (await this.#passesTrial(sample, series)) for (const hash of others) this.#clear(hash);
+    return true;
   }
 
   async #passesTrial(hash: number, series: Series): Promise<boolean> {
