@@ -329,8 +329,15 @@ export class RateLimiter {
     const [key, request] = [this.#keyOf(id), this.#withDefaults(options)];
     const round = roundKey(key);
     // The length of a key, or a user's permissions, can allow the limiter's key but no reservations.
-    if (Buffer.byteLength(round) > KEY_BYTES_MAX || !(await this.#deleteWithRound(key, round, request)))
-      await this.#view.delete(key, request);
+    if (Buffer.byteLength(round) > KEY_BYTES_MAX) return void (await this.#view.delete(key, request));
+    // The second request must also precede this client's later calls for the ID.
+    const position = this.#view.dispatcher.order.reserve([key, round]);
+    try {
+      if (!(await position.run(() => this.#deleteWithRound(key, round, request))))
+        await position.run(() => this.#view.delete(key, request));
+    } finally {
+      position.release();
+    }
   }
 
   /**

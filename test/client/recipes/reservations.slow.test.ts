@@ -1,7 +1,11 @@
 /** C27: reservations in rate limiters on a simulated cluster, with failovers, a store and a full node. */
+
 import { bucketKey, counterKey } from '../../../src/client/input/recipe-names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
+import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { KEY_BYTES_MAX } from '../../../src/protocol/limits.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { beforeSending, handOver, rebuild, replicaVerdicts } from '../../node/support/coordination.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
@@ -281,3 +285,23 @@ scenario("a bucket's refund omits the tokens that the refill has returned since 
   t.like(await limiter.consume('a', { cost: 9 }), { allowed: true, remaining: 0 });
   t.deepEqual(await limiter.settle(second, 0), { settled: true, remaining: 1 });
 });
+
+scenario(
+  "the reset of a user who may write only one ID precedes that user's later calls",
+  { secret: Buffer.from('s') },
+  async (t, c) => {
+    const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16)));
+    const prefixes = ['logins/rate/ada/'];
+    for (const { node } of c.seats)
+      node?.context.access.replace({
+        users: [{ name: 'app', passwordHash, read: prefixes, write: prefixes, lock: [] }],
+      });
+    const limiter = c.sim
+      .addClient({ user: 'app', password: 'password' })
+      .client.rateLimiter('logins', { limit: 2, windowMs: HOUR_MS });
+    await limiter.consume('ada', { cost: 2 });
+    t.like((await Promise.all([limiter.reset('ada'), limiter.consume('ada')]))[1], { allowed: true, remaining: 1 });
+    await Promise.all([limiter.reset('ada'), limiter.block('ada', HOUR_MS)]);
+    t.false((await limiter.peek('ada')).allowed);
+  },
+);
