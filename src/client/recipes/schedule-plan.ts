@@ -10,6 +10,7 @@ import {
   type ScheduleState,
 } from './schedule-state.ts';
 import { hasOccurrence, latestOccurrence, type Times } from './schedule-times.ts';
+import { TURN_MS_MAX } from './schedule-turns.ts';
 
 /** @internal The options that decide whether and when an attempt starts. */
 export interface Policy {
@@ -60,8 +61,6 @@ export const SKEW_MS_MAX = 3_600_000;
 const WAIT_MS_MAX = 86_400_000;
 /** An upper bound for the difference between two versions of a zone's rules. */
 const SHIFT_MS_MAX = 3 * 3_600_000;
-/** The longest time for which a process lets the others go first (C49). */
-const TURN_MS_MAX = 2000;
 /** How many interruptions of an occurrence or a manual run do not count as attempts. A job may cause its own shutdown. */
 export const FREE_INTERRUPTIONS = 3;
 const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, disputedAtMs: null };

@@ -18,6 +18,8 @@ const HALF_LOAD = 10;
 const STANDBY_JITTER = 4;
 /** The delay of a call whose own last attempt has failed. A recent failure adds up to as much again. */
 const FAILURE_MS = 1000;
+/** @internal The longest time for which a process lets the others go first. */
+export const TURN_MS_MAX: number = 2 * FAILURE_MS;
 /**
  * The factor by which the extra delay for a recent failure shrinks with each later attempt of another process. The
  * process with the oldest failure therefore goes first.

@@ -48,7 +48,7 @@ export interface PageReader<V> {
 /** The size of the header of each entry: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48. */
 const ENTRY_HEAD_BYTES = 20;
 
-/** What decides which of keyval's own records a listing omits. */
+/** The properties of a listing that `isOwnRecord` needs to recognize keyval's own records. */
 export interface Hiding {
   /** The length of the listed prefix. */
   readonly prefixBytes: number;
