@@ -68,8 +68,7 @@ const parameters: Fields = {
   strict: { schema: flag, description: 'Responds with 404 if there was nothing to delete.' },
   all: {
     schema: flag,
-    description:
-      'Confirms the deletion of every key, or of a prefix in the path on a node with --http-prefix-delete explicit.',
+    description: 'Confirms the deletion of a prefix that is in the path, or of every key.',
   },
   overwrite: { schema: flag, description: 'Replaces the value if the key exists.' },
   limit: {

@@ -127,7 +127,7 @@ export async function deletePrefix(call: Call): Promise<void> {
   if (!query.flag('all') && key.length === 0) throw usage('this would delete every key; add ?all to confirm');
   if (call.settings.prefixDelete === 'explicit' && !query.flag('all') && query.bytes('prefix') === undefined)
     throw usage(
-      'this node runs with --http-prefix-delete explicit; use /kv?prefix=PREFIX to delete a prefix, or /kv?key=KEY for one key',
+      'the path ends with a slash, so it names a prefix, and nothing was deleted; use /kv?key=KEY for one key, or /kv?prefix=PREFIX for all keys with the prefix (a node with --http-prefix-delete path accepts this path)',
     );
   const condition = CONDITIONS.find((name) => exchange.header(name) !== undefined);
   if (condition !== undefined)

@@ -253,9 +253,9 @@ export interface NodeOptions {
   /** Origins that may call the HTTP API from a browser, such as `https://app.example.com`. Default: none. */
   readonly httpOrigins?: readonly string[];
   /**
-   * With `path`, the default, `DELETE /kv/PREFIX/` deletes a prefix. With `explicit`, the request must have the
-   * parameter `all` or `prefix`, so that a proxy that rewrites paths cannot turn the deletion of a key into that of a
-   * prefix.
+   * With `explicit`, the default, an HTTP request that deletes a prefix must have the parameter `all` or `prefix`, so
+   * that an empty variable or a rewritten path cannot turn the deletion of a key into that of a prefix. With `path`,
+   * `DELETE /kv/PREFIX/` is sufficient.
    */
   readonly httpPrefixDelete?: 'path' | 'explicit';
   /**
@@ -491,7 +491,7 @@ const protocolOptions = {
   httpPrefixDelete: {
     name: 'http-prefix-delete',
     type: either('path', 'explicit'),
-    defaultValue: 'path',
+    defaultValue: 'explicit',
     describe:
       'whether an HTTP DELETE with a trailing slash deletes a prefix (path) or also needs ?all or ?prefix= (explicit)',
   },

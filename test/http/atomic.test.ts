@@ -97,8 +97,8 @@ test('an ephemeral key (one tied to a lock) can be changed only by the holder, a
   for (const query of ['', '&local'])
     t.deepEqual((await ask(`GET /kv/s/?values${query}`)).json, [{ key: 's/1', value: 'b', revision }]);
   await ask('PUT /kv/s/2');
-  t.deepEqual((await ask('DELETE /kv/s/')).json, { deleted: 1, ephemeral: 1 });
-  t.regex((await ask('DELETE /kv/s/?strict')).json.message, /only ephemeral keys/);
+  t.deepEqual((await ask('DELETE /kv?prefix=s/')).json, { deleted: 1, ephemeral: 1 });
+  t.regex((await ask('DELETE /kv?prefix=s/&strict')).json.message, /only ephemeral keys/);
   await ask(`DELETE /lock/s/1?session=${session}`);
   t.like(await ask('GET /kv/s/1'), { status: 404 });
   t.like(await ask('PUT /kv/s/1?ephemeral', 'x', fence), { status: 412, json: { code: 'KV_FENCED' } });

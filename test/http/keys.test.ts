@@ -143,9 +143,9 @@ test('a paged listing returns every key once and in order, and a prefix DELETE r
       keys,
     );
   }
-  t.like(await ask('DELETE /kv/list/', '', { 'fencing-token': '1' }), { status: 400 });
-  t.like(await ask('DELETE /kv/list/'), { json: { deleted: 300 } });
-  t.like(await ask('DELETE /kv/list/?strict'), { status: 404 });
+  t.like(await ask('DELETE /kv/list/?all', '', { 'fencing-token': '1' }), { status: 400 });
+  t.like(await ask('DELETE /kv/list/?all'), { json: { deleted: 300 } });
+  t.like(await ask('DELETE /kv?prefix=list/&strict'), { status: 404 });
   t.deepEqual((await ask('GET /kv/lists/')).json, ['lists/1']);
 });
 

@@ -57,13 +57,19 @@ test('?prefix lists and deletes keys by a prefix that does not end in a slash', 
   t.is(await client.get('users'), 'v');
 });
 
-test("when the option httpPrefixDelete is 'explicit', DELETE /kv/PREFIX/ deletes the keys under the prefix only if the URL has ?all", async (t) => {
-  const ask = httpOf((await readyNode(t, { httpPrefixDelete: 'explicit' })).address);
+test("DELETE /kv/PREFIX/ deletes the keys under the prefix only if the URL has ?all or httpPrefixDelete is 'path'", async (t) => {
+  const ask = httpOf((await readyNode(t)).address);
   for (const key of ['a/1', 'b/1']) await ask(`PUT /kv/${key}`, 'v');
   for (const target of ['/kv/a/', '/kv/a/?all=false', '/kv/a/?strict'])
-    t.regex((await ask(`DELETE ${target}`)).json.message, /--http-prefix-delete explicit/);
+    t.regex(
+      (await ask(`DELETE ${target}`)).json.message,
+      /nothing was deleted; .*prefix=PREFIX.*--http-prefix-delete path/,
+    );
   t.deepEqual((await ask('DELETE /kv/a/?all')).json, { deleted: 1 });
   t.deepEqual((await ask('DELETE /kv?prefix=b/')).json, { deleted: 1 });
+  const lenient = httpOf((await readyNode(t, { httpPrefixDelete: 'path' })).address);
+  await lenient('PUT /kv/a/1', 'v');
+  t.deepEqual((await lenient('DELETE /kv/a/')).json, { deleted: 1 });
   const misspelt = { httpPrefixDelete: 'explict' } as unknown as NodeOptions;
   await t.throwsAsync(readyNode(t, misspelt), { code: 'KV_USAGE', message: /path or explicit/ });
 });

@@ -170,7 +170,7 @@ test('a node behind nginx checks the Host and Origin headers of the original cal
 });
 
 test('a key passed as ?key= is unchanged by a proxy that rewrites paths', async (t) => {
-  const { address } = await readyNode(t, { httpPrefixDelete: 'explicit' });
+  const { address } = await readyNode(t);
   const rewriting = 'location /keyval/ { proxy_pass http://keyval/; }\nlocation / {';
   const proxy = await startNginx(t, { upstreams: [address], edits: [['location / {', rewriting]] });
   const ask = httpOf(proxy.address);

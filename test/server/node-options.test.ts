@@ -61,7 +61,7 @@ test('without options, a node is a single-node cluster on loopback with the defa
     listen: { host: '127.0.0.1', port: 6234 },
     data: './keyval-data/127.0.0.1-6234',
     isDefaultData: true,
-    http: { hosts: [], origins: [], prefixDelete: 'path', ui: true },
+    http: { hosts: [], origins: [], prefixDelete: 'explicit', ui: true },
     redis: { crossSlot: 'reject', order: undefined, allowsFlush: false },
     tls: null,
     users: undefined,

@@ -9,7 +9,7 @@ import { dashboardCluster } from './support/cluster.ts';
 const PORT = 24_740;
 
 needs('chromium', 'nginx')('the dashboard reads and writes through a proxy with TLS and a sub-path', async (t) => {
-  const { nodes, connect } = await dashboardCluster(t, PORT, '--http-prefix-delete', 'explicit');
+  const { nodes, connect } = await dashboardCluster(t, PORT);
   const client = await connect();
   const key = 'a//../b?c/';
   await client.put(key, 'before');
