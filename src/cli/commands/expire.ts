@@ -6,14 +6,14 @@ import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
-import { NEVER, parseTtlOperand, withUnit } from '../shared/ttl.ts';
+import { NEVER, parseTtlOperand } from '../shared/ttl.ts';
 
 export const expire: Command = {
   name: 'expire',
   operands: ['KEY', 'TTL'],
   summary: 'set or remove the time to live (TTL) of a key',
   details:
-    'TTL is a duration such as 500ms, 90s, 10m or 1h, or "never" to remove the expiry. A number without a unit means milliseconds and prints a warning. The value and its revision do not change. The exit code is 3 if the key does not exist, 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
+    'TTL is a duration with a unit, such as 500ms, 90s, 10m or 1h, or "never" to remove the expiry. The value and its revision do not change. The exit code is 3 if the key does not exist, 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
   options: {
     ...keyOptions,
     'if-revision': valueOption('change the TTL only if the key has this revision'),
@@ -31,6 +31,6 @@ export const expire: Command = {
     const exists = await withClient(values, (client) => client.expire(key, ttlMs, options));
     if (!exists) throw keyNotFound([operand]);
     const document = { ...keyField(key), ttlMs: span === NEVER ? null : ttlMs };
-    await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${withUnit(span)}`);
+    await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${span}`);
   },
 };

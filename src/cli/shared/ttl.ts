@@ -1,7 +1,6 @@
-/** Parses the TTLs of all commands, and warns about one that has no unit. */
+/** Parses the TTLs of all commands, which must have a unit. */
 import { parseDurationMs } from '../../base/quantities.ts';
 import { usage } from '../../errors.ts';
-import { note } from './streams.ts';
 import type { Values } from './values.ts';
 
 /** The word for "no expiry", which `keyval expire` accepts and `keyval ttl` prints. */
@@ -9,24 +8,24 @@ export const NEVER = 'never';
 
 /**
  * Returns the `ttlMs` option for a write, or an empty object if `--ttl` was not passed.
- * @throws KeyvalError KV_USAGE if the value is not a positive duration.
+ * @throws KeyvalError KV_USAGE if the value is not a positive duration with a unit.
  */
 export function ttlOption(values: Values): { readonly ttlMs?: number } {
   const ttlMs = values.durationMs('ttl');
   if (ttlMs === undefined) return {};
-  warnIfUnitless('--ttl', values.text('ttl') as string);
+  requireUnit('--ttl', values.text('ttl') as string);
   return { ttlMs };
 }
 
 /**
  * Returns the TTL operand in milliseconds, or Infinity for `never`.
- * @throws KeyvalError KV_USAGE if it is neither that word nor a positive duration.
+ * @throws KeyvalError KV_USAGE if it is neither that word nor a positive duration with a unit.
  */
 export function parseTtlOperand(text: string): number {
   const ttlMs = text === NEVER ? Number.POSITIVE_INFINITY : (parseDurationMs(text) ?? 0);
   if (ttlMs === 0)
     throw usage(`TTL must be a positive duration (such as 250ms, 90s, 10m or 1h) or never, got '${text}'`);
-  warnIfUnitless('TTL', text);
+  requireUnit('TTL', text);
   return ttlMs;
 }
 
@@ -36,9 +35,7 @@ export function withUnit(duration: string): string {
 }
 
 /** Redis, etcd and the X-TTL header count seconds, so a bare number may expire a key 1,000 times sooner than intended. */
-function warnIfUnitless(label: string, text: string): void {
+function requireUnit(label: string, text: string): void {
   if (withUnit(text) === text) return;
-  note(
-    `warning: ${label} ${text} has no unit and means ${text} milliseconds; write ${text}s for seconds, or ${text}ms to avoid this warning`,
-  );
+  throw usage(`${label} needs a unit, got '${text}'; write ${text}s for seconds, or ${text}ms for milliseconds`);
 }

@@ -290,7 +290,7 @@ test.serial('del deletes several keys and reports the absent ones', async (t) =>
   t.deepEqual(await client.getMany(['d1', 'd2']), [null, null]);
 });
 
-test.serial('every command treats a TTL without a unit as milliseconds and prints a warning', async (t) => {
+test.serial('every command rejects a TTL without a unit, and changes nothing', async (t) => {
   await client.put('bare/expire', Buffer.from('v'));
   const ended = await Promise.all([
     run(t, ['expire', 'bare/expire', '600000']),
@@ -298,16 +298,12 @@ test.serial('every command treats a TTL without a unit as milliseconds and print
     run(t, ['cas', 'bare/cas', '0', 'v', '--ttl', '600000']),
     run(t, ['incr', 'bare/incr', '--ttl', '600000']),
   ]);
-  t.is(ended[0].stdout, 'expires in 600000ms\n');
   for (const { code, stderr } of ended) {
-    t.is(code, 0);
-    t.regex(
-      stderr,
-      /^keyval: warning: (--ttl|TTL) 600000 has no unit and means 600000 milliseconds; write 600000s .*\n$/,
-    );
+    t.is(code, 2);
+    t.regex(stderr, /(--ttl|TTL) needs a unit, got '600000'; write 600000s for seconds, or 600000ms for/);
   }
-  const entries = await Array.fromAsync(client.scan({ prefix: 'bare/' }));
-  t.is(entries.filter(({ ttlMs }) => ttlMs !== null && ttlMs <= 600_000).length, 4);
+  const entries = await Array.fromAsync(client.scan({ prefix: 'bare/' }), ({ key, ttlMs }) => [key, ttlMs]);
+  t.deepEqual(entries, [['bare/expire', null]]);
 });
 
 test.serial(
