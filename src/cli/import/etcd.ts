@@ -50,7 +50,10 @@ function addEntry(line: number, entry: Members, rows: RowSet): void {
   const key = decodeBase64(entry.get('key'), 'the key', line);
   const value = decodeBase64(entry.get('value') ?? '', `the value of ${quoted(key.toString())}`, line);
   // etcd's HTTP gateway writes 64-bit integers as strings.
-  if (Number(entry.get('lease') ?? 0) !== 0) rows.remark(line, 'left out: leases, so these keys do not expire');
+  if (Number(entry.get('lease') ?? 0) !== 0) {
+    rows.remark(line, "left out: keys with a lease, whose TTL is unknown; remove their 'lease' to store them for good");
+    return;
+  }
   for (const name of entry.keys()) {
     if (!ENTRY_MEMBERS.has(name)) rows.remark(line, `left out: the member ${quoted(name)}`);
   }

@@ -107,7 +107,7 @@ type Accepted = readonly [name: string, input: string, rows: StoredRow[], report
 const accepted: readonly Accepted[] = [
   ['Consul folders and flags', '[{"key":"a/","flags":0,"value":""},\n{"key":"b/","flags":42,"value":"/w=="}]', [['b/', '0xff']], /left out: folders.*\(line 1\)\nleft out: the member 'flags' \(line 2\)$/],
   ['Consul without flags', '[{"key":"a","value":"MjU="}]', [['a', '25']], /^read a Consul export/, { format: 'consul' }],
-  ['etcd leases', '{"kvs":[{"key":"/w==","value":"MQ==","lease":7587818290816322434},{"key":"Yg==","lease":"5"}]}', [['0xff', '1'], ['b', '']], /leases, so these keys do not expire \(2 times/],
+  ['etcd leases', '{"kvs":[{"key":"/w==","value":"MQ==","lease":7587818290816322434},{"key":"Yg==","lease":"5"},{"key":"/g==","value":"Mg==","lease":0},{"key":"Yw==","lease":"0"}]}', [['0xfe', '2'], ['c', '']], /left out: keys with a lease.*\(2 times/],
   ['an empty etcd response', response({}), [], /^detected etcd JSON .* with 0 keys$/],
   ['a partial etcd response', response({ kvs: kvs.slice(0, 1), more: true }), [['pool', '25']], /accepted with --force: .*"more"/, { force: true }],
   ['bytes and TTLs in a listing', '{"keyBase64":"/w==","valueBase64":"gA==","revision":"1","ttlMs":5}\n{"key64":"/g==","value":"MjU=","ttlMs":0}', [['0xff', '0x80', 5], ['0xfe', 'MjU=', 1]], /left out: revisions/],
