@@ -64,7 +64,9 @@ export class ExportTarget {
       throw usage(`an export to ${path} was interrupted; use --resume to continue it, or --force to start over`);
     }
     if (!fresh.force && info !== null) throw usage(`${path} already exists; use --force to overwrite it`);
-    const output = new FileOutput(path, await GrowingFile.open(partialOf(path), 0));
+    // Others may be able to read the file that an interrupted export has left.
+    await removeLeftover(partialOf(path));
+    const output = new FileOutput(path, await GrowingFile.createPrivate(partialOf(path)));
     try {
       await saveProgress(path, fresh);
     } catch (error) {
@@ -130,7 +132,7 @@ export class ExportTarget {
     const output = this.#output;
     if (!(output instanceof FileOutput)) return;
     try {
-      if (isComplete) await output.complete();
+      if (isComplete) await output.file.inheritAccess(output.path).then(() => output.complete());
       else await output.rollBack().then(() => output.file.sync());
     } finally {
       await output.file.close();

@@ -20,6 +20,7 @@ import {
 import { dirname } from 'node:path';
 import { KeyvalError, usage } from '../../errors.ts';
 import { describeFileError, unusableFile } from './file-errors.ts';
+import { PRIVATE_FILE } from './sync-file.ts';
 
 const READ_BYTES: number = 1024 * 1024;
 
@@ -106,11 +107,11 @@ export class GrowingFile {
     this.length = length;
   }
 
-  /** Opens a file and truncates it to `length` bytes. If `length` is 0, the file is created if necessary. */
+  /** Opens a file and truncates it to `length` bytes. If `length` is 0, a missing file is created for its owner only. */
   static async open(path: string, length: number): Promise<GrowingFile> {
     let handle: FileHandle | undefined;
     try {
-      handle = await open(path, length === 0 ? 'w' : 'r+');
+      handle = await open(path, length === 0 ? 'w' : 'r+', PRIVATE_FILE);
       await handle.truncate(length);
       return new GrowingFile(path, handle, length);
     } catch (cause) {
@@ -123,7 +124,7 @@ export class GrowingFile {
   /** Creates a file that only its owner can read. Fails if the file exists. */
   static async createPrivate(path: string): Promise<GrowingFile> {
     try {
-      return new GrowingFile(path, await open(path, 'wx', 0o600), 0);
+      return new GrowingFile(path, await open(path, 'wx', PRIVATE_FILE), 0);
     } catch (cause) {
       throw failed('write', (cause as NodeJS.ErrnoException).code === 'ENOENT' ? dirname(path) : path, cause);
     }
@@ -153,6 +154,18 @@ export class GrowingFile {
   async truncateTo(length: number): Promise<void> {
     await this.#handle.truncate(length).catch(failWrite(this.path));
     this.length = length;
+  }
+
+  /**
+   * Takes over the owner, group and mode of the file at `path`, if there is one, as far as this account may set them.
+   * Another group does not get the rights of the original one.
+   */
+  async inheritAccess(path: string): Promise<void> {
+    const before = await stat(path).catch(nullIfMissing(path));
+    if (before === null) return;
+    const hasGroup = await succeeds(this.#handle.chown(-1, before.gid));
+    await succeeds(this.#handle.chmod(before.mode & (hasGroup ? 0o777 : 0o707)));
+    await succeeds(this.#handle.chown(before.uid, -1));
   }
 
   /** Flushes the file to disk (fsync). */
@@ -216,6 +229,10 @@ export async function removeFile(path: string): Promise<void> {
 /** Removes a file after a failed write. Never throws, because the caller reports the original write error. */
 export async function removeLeftover(path: string): Promise<void> {
   await rm(path, { force: true }).catch(() => undefined);
+}
+
+async function succeeds(change: Promise<void>): Promise<boolean> {
+  return (await Promise.allSettled([change]))[0].status === 'fulfilled';
 }
 
 function failed(what: string, path: string, cause: unknown): KeyvalError {

@@ -1,5 +1,15 @@
 /** Tests the progress files of exports and imports, which decide whether a run can be resumed. */
-import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { ExportTarget } from '../../../src/cli/bulk/export-target.ts';
@@ -60,6 +70,21 @@ test('an export does not overwrite an existing file or a partial export without 
   await again.close(true);
   t.is(readFileSync(file, 'utf8'), 'one\n');
   t.false(existsSync(`${file}.partial`));
+});
+
+test('a new export is private, also over a readable leftover, and a replaced one retains its owner and mode', async (t) => {
+  const file = join(folderFor(t), 'all.ndjson');
+  writeFileSync(`${file}.partial`, '');
+  chmodSync(`${file}.partial`, 0o666);
+  await (await ExportTarget.open(file, fresh, anew)).close(true);
+  t.is(statSync(file).mode & 0o777, 0o600);
+  chmodSync(file, 0o664);
+  if (process.getuid?.() === 0) chownSync(file, 12, 34);
+  const { uid, gid, mode } = statSync(file);
+  const again = await ExportTarget.open(file, forced, anew);
+  t.is(statSync(`${file}.partial`).mode & 0o777, 0o600);
+  await again.close(true);
+  t.like(statSync(file), { uid, gid, mode });
 });
 
 test('an export cannot be resumed if the output file already exists or its .partial or .progress file is damaged', async (t) => {
