@@ -87,9 +87,24 @@ async function checkCommands(statistics: string, info: string, target: Target): 
       'the application runs Lua scripts, which Redis does not reveal; test them on keyval, which limits their size and time, and lacks cmsgpack and the #!lua line';
     findings.push({ level: 'warning', topic: 'commands', name: 'EVAL', message });
   }
+  const newer = newerServerOf(info);
+  if (newer !== undefined)
+    findings.push(
+      unchecked(
+        `keyval has the options of Redis 7.2, and the dry run cannot see whether the application uses newer ones that ${newer} has; test the application on keyval`,
+      ),
+    );
   if (/mode:cluster/.test(info))
     findings.push(unchecked('a Redis Cluster node knows only its own commands and keys; check every primary'));
   return findings;
+}
+
+/** Returns the server's name and version if it is newer than Redis 7.2. Valkey's `redis_version` is always 7.2.4. */
+function newerServerOf(info: string): string | undefined {
+  const valkey = infoField(info, 'valkey_version');
+  const version = valkey ?? infoField(info, 'redis_version') ?? '';
+  const [major = 0, minor = 0] = version.split('.').map((part) => Number.parseInt(part, 10));
+  if (major > 7 || (major === 7 && minor > 2)) return `${valkey === undefined ? 'Redis' : 'Valkey'} ${version}`;
 }
 
 function checkEviction(policy: string | undefined): Finding[] {
