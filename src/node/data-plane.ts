@@ -19,6 +19,7 @@ import { Evictor } from './eviction/evictor.ts';
 import { HotKeys } from './hot-keys/hot-keys.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
+import { AbsenceTokens } from './partition/absences.ts';
 import { Clearance } from './partition/clearance.ts';
 import { LeasedReplies } from './partition/leased-replies.ts';
 import { type HandleAgain, ParkedRequests } from './partition/parked-requests.ts';
@@ -76,6 +77,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly polls: Polls;
   readonly turns: Turns;
   readonly waveProgress: WaveProgress = { effective: 0 };
+  readonly absenceTokens: AbsenceTokens = new AbsenceTokens();
   /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
   readonly evictor: Evictor;

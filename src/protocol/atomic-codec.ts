@@ -9,6 +9,7 @@
  * The key in the header of either request only selects the partition. The replies are:
  *
  *   DONE   1 u8 | revision u64 | sum of the first increment i64
+ *          With the flag `reportsKeys`, one bit for each operation follows, which is set if its key existed
  *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
  *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits or cuts a value above its limit
  *          After checks that allow expiry, the values follow (index u16) for each such key that is gone | 0xffff
@@ -58,29 +59,31 @@ export const AtomicKind = {
   expire: 13,
   /** Builds a value from parts of the old one (patch-codec.ts). */
   patch: 14,
-  // The remaining kinds also pass if the key is gone and the deadline has passed (C44).
+  // The next two kinds also pass if the key is gone and the deadline has passed (C44).
   /** revision u64 | deadline u48; otherwise like `checkRevision` */
   checkRevisionOrExpired: 15,
   /** revision u64 | deadline u48; otherwise like `checkEntry` */
   checkEntryOrExpired: 16,
+  /** Like `getEntry`, but an absent key has a token in place of its deadline, which `checkEntry` checks (C52). */
+  getTracked: 17,
 } as const;
 
 /** Returns true if an operation of this kind has an effect: it changes a key or publishes a message. */
 export function isWriteKind(kind: number): boolean {
-  const isRead = kind === AtomicKind.checkEntry || kind === AtomicKind.getEntry || allowsExpiry(kind);
+  const isRead = kind === AtomicKind.checkEntry || kind === AtomicKind.getEntry || kind > AtomicKind.patch;
   return kind > AtomicKind.get && !isRead;
 }
 
 /** Returns true for a check that a key passes by expiring. */
 export function allowsExpiry(kind: number): boolean {
-  return kind >= AtomicKind.checkRevisionOrExpired;
+  return kind === AtomicKind.checkRevisionOrExpired || kind === AtomicKind.checkEntryOrExpired;
 }
 
 /** Ends the list of expired keys in an MGOT. */
 export const EXPIRED_END = 0xffff;
 
 export function isGetKind(kind: number): boolean {
-  return kind === AtomicKind.get || kind === AtomicKind.getEntry;
+  return kind === AtomicKind.get || kind === AtomicKind.getEntry || kind === AtomicKind.getTracked;
 }
 
 /** The reasons why an operation prevents a transaction from committing. */
@@ -132,6 +135,8 @@ export const INCREMENT_BYTES = 30;
 export const FAILED_REASON = 9;
 export const FAILED_INDEX = 13;
 export const FAILED_BYTES = 17;
+/** The offset of the bits in the DONE of a transaction that reports its keys. */
+export const EXISTED_BITS = 17;
 
 /** The exclusive upper limit for a TTL, so that the deadline fits 48 bits. */
 const TTL_MS_LIMIT = 2 ** 47 + 1;
@@ -191,6 +196,12 @@ export class AtomicReader implements KeyCursor {
    */
   get isRead(): boolean {
     return !this.isWrite || this.kind === AtomicKind.increment || this.kind === AtomicKind.patch;
+  }
+
+  /** True for a check that an absent key has not been written since `getTracked` has read it (C52). */
+  get checksToken(): boolean {
+    const { bytes, kind, keyEnd } = this;
+    return kind === AtomicKind.checkEntry && readU32(bytes, keyEnd) === 0 && readU48(bytes, keyEnd + 8) !== 0;
   }
 
   get isChannel(): boolean {
@@ -303,6 +314,7 @@ function hasValidArgument(operation: AtomicReader): boolean {
     case AtomicKind.expire:
       return length === TTL_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
     case AtomicKind.getEntry:
+    case AtomicKind.getTracked:
       return length === 0 || (length === VALUE_LIMIT_BYTES && readU32(bytes, keyEnd) <= ATOMIC_LIMITS.valueBytes);
     case AtomicKind.checkExists:
     case AtomicKind.get:

@@ -42,8 +42,19 @@ export const WriteKind = {
 
 export type RequestName = keyof typeof requestOpcodes;
 
-const { ifRevision, uploaded, fenced, group, wantsValue, follows, store, namesGrant, givenBack, onlyAttempt } =
-  WriteFlag;
+const {
+  ifRevision,
+  uploaded,
+  fenced,
+  group,
+  wantsValue,
+  follows,
+  store,
+  reportsKeys,
+  namesGrant,
+  givenBack,
+  onlyAttempt,
+} = WriteFlag;
 const TOKEN_BYTES = 8;
 const COUNT_BYTES = 2;
 const PUT_COUNTS_BYTES = 8;
@@ -124,7 +135,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   ATOM: {
-    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows,
+    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows | reportsKeys,
     keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key',
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',

@@ -70,6 +70,8 @@ export const WriteFlag = {
   follows: 8,
   /** For a lock release, writes the payload to the key atomically with the release. */
   store: 16,
+  /** For a transaction, the reply lists which of its keys existed before it (C53). */
+  reportsKeys: 16,
   /**
    * For a lock release, the last four bytes are the sequence number of the granted request. This selects one of several
    * grants that share a fencing token.

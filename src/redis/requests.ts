@@ -131,9 +131,10 @@ export function unitOf(call: Call, onEnded: (outcome: Outcome) => void): Unit {
   return unit;
 }
 
-/** Returns the connection's watched keys if the unit can use one that may have been absent at its WATCH. */
-function observedBy({ watched }: Connection, { calls, keys }: Unit): Unit['observed'] {
-  if (watched === null || calls.some(({ script }) => script !== null)) return watched;
+/** Returns the connection's watched keys if the unit can use one that may have been absent at its WATCH, and is not tracked. */
+function observedBy({ watched, gateway }: Connection, { calls, keys }: Unit): Unit['observed'] {
+  if (watched === null || gateway.transactions.isExact) return null;
+  if (calls.some(({ script }) => script !== null)) return watched;
   return keys.some((key) => watched.has(key) && !watched.get(key)?.revision) ? watched : null;
 }
 

@@ -36,7 +36,7 @@ export const RecordStatus = {
   isEphemeral: 16,
   /** Like `busy`. No entry has this outcome, but a snapshot can contain it for a session that outlived an upgrade. */
   otherLimit: 17,
-  /** A read has been applied, and the record has its reply (R30). */
+  /** A read (R30) or a transaction that reports its keys (C53) has been applied, and the record has its reply. */
   read: 19,
   /** The reply to a read could not be retained, so the client has to read the key without a log entry (R30). */
   declined: 20,

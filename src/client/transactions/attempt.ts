@@ -10,6 +10,7 @@ import {
   AtomicKind,
   type AtomicLimits,
   allowsExpiry,
+  EXISTED_BITS,
   EXPIRED_END,
   FAILED_REASON,
   isGetKind,
@@ -49,6 +50,8 @@ export interface RequestTurn {
   readonly readsAhead?: boolean;
   /** The read-only call to which the MGET belongs. */
   readonly pageOf?: PagedRead;
+  /** True if the reply to the ATOM must list which of its keys existed (C53). */
+  readonly reportsKeys?: boolean;
   /** Called if the ATOM is sent immediately. */
   readonly onSent?: () => void;
 }
@@ -69,11 +72,15 @@ export interface TransactionLink {
   limits?: AtomicLimits;
   /** If true, keys from `readEntries` may expire during later reads (C44). */
   allowsExpiry?: boolean;
+  /** Returns whether `readEntries` gives a key an `absence` if it does not exist (C52). */
+  tracksAbsence?(key: string): boolean;
 }
 
 export interface Committed {
   readonly revision: bigint;
   readonly sum: bigint;
+  /** The checked and written keys that existed just before the commit, or null without `reportsKeys`. */
+  readonly existed: ReadonlySet<string> | null;
 }
 
 /** A key as an attempt has read it. */
@@ -87,6 +94,8 @@ export interface ReadEntry {
   readonly deadlineMs: number | null;
   /** The remaining time to live, or 0 if there is no deadline. */
   readonly ttlMs: number;
+  /** For a tracked key that does not exist, a token that differs after any write of the key. Otherwise it is 0 or unset. */
+  readonly absence?: number | undefined;
 }
 
 const ENTRY_HEAD_BYTES = 12;
@@ -99,6 +108,8 @@ export class Attempt {
   conflict: KeyvalError | null = null;
   /** The revision of the state in which the reads were last validated. */
   revision = 0n;
+  /** If true, the commit reports which of its keys existed. Only an internal client may set it, after a conflict. */
+  reportsKeys = false;
   readonly #link: TransactionLink;
   /** The contention that earlier attempts met, or null in the first attempt, which does not queue for a turn. */
   readonly #contention: Contention | null;
@@ -253,7 +264,7 @@ export class Attempt {
     if (kind === AtomicKind.get || this.#link.valueLimitOf === undefined) return plainStep(kind, key);
     const argument = new Uint8Array(VALUE_LIMIT_BYTES);
     writeU32(argument, 0, this.#link.valueLimitOf(key));
-    return { kind, key, ttlMs: 0, argument };
+    return { kind: this.#link.tracksAbsence?.(key) ? AtomicKind.getTracked : kind, key, ttlMs: 0, argument };
   }
 
   /** Records and empties `wanted` if the last reply has read all of its keys ahead. */
@@ -275,10 +286,10 @@ export class Attempt {
     return this.#values.get(key) as ReadEntry;
   }
 
-  /** Makes the later requests fail if the TTL of a key from `readEntries` has been changed. */
+  /** Makes the later requests fail if the TTL or the `absence` of a key from `readEntries` has changed. */
   checkTtl(key: string): void {
-    const { revision, deadlineMs } = this.entryOf(key);
-    this.#checks.set(key, entryCheck(key, revision, deadlineMs as number));
+    const { revision, deadlineMs, absence } = this.entryOf(key);
+    this.#checks.set(key, entryCheck(key, revision, absence || (deadlineMs as number)));
   }
 
   /**
@@ -323,11 +334,15 @@ export class Attempt {
       const isCut = hasTtls && size > (limit ?? ATOMIC_VALUE_BYTES_MAX);
       const end = start + (isCut ? Math.min(size, limit === undefined ? 0 : VALUE_PREFIX_BYTES) : size);
       if (key === undefined || end > reply.length) throw malformedError();
+      const revision = readBigU64(reply, at);
+      const deadlineMs = hasTtls ? readU48(reply, at + ENTRY_HEAD_BYTES) : null;
+      const absence = revision === 0n ? (deadlineMs ?? 0) : 0;
       const entry = {
-        revision: readBigU64(reply, at),
+        revision,
         value: reply.subarray(start, end),
         size,
-        deadlineMs: hasTtls ? readU48(reply, at + ENTRY_HEAD_BYTES) : null,
+        deadlineMs: absence === 0 ? deadlineMs : 0,
+        absence,
         ttlMs: hasTtls ? readU48(reply, start - TTL_BYTES) : 0,
       };
       if (extras === 0) this.#record(key, entry);
@@ -358,9 +373,14 @@ export class Attempt {
    * @throws KeyvalError KV_CONFLICT, KV_NOT_INTEGER or KV_FENCED if the transaction did not commit.
    */
   async commit(steps: readonly Step[], indexes: readonly number[]): Promise<Committed> {
-    const reply = await this.#request(ATOM, [...this.#checks.values()], steps, indexes);
+    const checks = [...this.#checks.values()];
+    const reply = await this.#request(ATOM, checks, steps, indexes);
     this.#contention?.onCommitted(writtenKeysOf(steps));
-    return { revision: readBigU64(reply, DONE_EPOCH), sum: BigInt.asIntN(64, readBigU64(reply, DONE_PAYLOAD)) };
+    return {
+      revision: readBigU64(reply, DONE_EPOCH),
+      sum: BigInt.asIntN(64, readBigU64(reply, DONE_PAYLOAD)),
+      existed: this.reportsKeys ? existingKeysOf([...checks, ...steps], reply) : null,
+    };
   }
 
   /** Gives up the turn at the primary, unless a commit has done so. */
@@ -414,7 +434,12 @@ export class Attempt {
     localTurn?.onRequestSent();
     try {
       if (opcode === ATOM) {
-        const turn = { field: this.#turn?.id ?? 0, overtakes, onSent: () => localTurn?.passOn() };
+        const turn = {
+          field: this.#turn?.id ?? 0,
+          overtakes,
+          reportsKeys: this.reportsKeys,
+          onSent: () => localTurn?.passOn(),
+        };
         const reply = await this.#link.send(ATOM, first, operations, turn);
         this.#turn = null;
         return reply;
@@ -437,6 +462,12 @@ export class Attempt {
 
 function malformedError(): KeyvalError {
   return new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
+}
+
+function existingKeysOf(steps: readonly Step[], reply: Uint8Array): Set<string> {
+  if (reply.length < EXISTED_BITS + steps.length / 8) throw malformedError();
+  const isSet = (index: number): boolean => (((reply[EXISTED_BITS + (index >> 3)] as number) >> (index & 7)) & 1) === 1;
+  return new Set(steps.filter((_, index) => isSet(index)).map(({ key }) => key));
 }
 
 function writtenKeysOf(steps: readonly Step[]): string[] {

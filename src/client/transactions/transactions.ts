@@ -4,6 +4,7 @@ import { KeyQueues } from '../../base/key-queues.ts';
 import { usage, withKey } from '../../errors.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
+import { WriteFlag } from '../../protocol/write.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { applyFence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -109,6 +110,7 @@ export class Transactions<V> {
       if (turn?.readsAhead) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
       if (opcode === ATOM) {
         applyFence(operation, options?.fence);
+        if (turn?.reportsKeys) operation.flags |= WriteFlag.reportsKeys;
         operation.turnId = turn?.field ?? 0;
       } else operation.flags = this.#requester.freshReadFlags | (turn?.field ?? 0);
       this.#requester.target.submit(operation, options?.signal);

@@ -83,7 +83,9 @@ export class LoggedReads {
       !partition.isBackedUp &&
       !exceedsBatchBacklog(kind, end - start, partition.log, partition.applied) &&
       partition.hasMemoryForRecord(attachment, sequence, lowestUnanswered);
-    const reservedBytes = canAppend ? this.#bytesToReserve(kind, attachment, bytes, start, end) : 0;
+    const isResolved =
+      kind === WriteKind.read || partition.absences.resolve(bytes, write.keyEndOf(bytes, start), end, true);
+    const reservedBytes = canAppend && isResolved ? this.#bytesToReserve(kind, attachment, bytes, start, end) : 0;
     // Only a log entry can keep another attempt, and the writes behind that one, from being accepted later.
     if (reservedBytes === 0 && write.hasFlag(bytes, start, write.WriteFlag.onlyAttempt))
       replyDone(to, messageId, DoneOutcome.refused, 0, 0);

@@ -6,8 +6,8 @@ import { READ_KEY, READ_KEY_LENGTH } from '../../protocol/client-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { MGOT } from '../../protocol/opcode.ts';
 import { writeMultiGot } from '../../state/operations/multi-get.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 
 /** Returns the offset of the operations in the MGET body at `bytes[start]`. */
 export function multiGetOperationsAt(bytes: Uint8Array, start: number): number {
@@ -18,7 +18,7 @@ export function multiGetOperationsAt(bytes: Uint8Array, start: number): number {
 export function replyMultiGet(
   to: ReplyTarget,
   messageId: number,
-  state: PartitionState,
+  { state, absences }: PartitionPrimary,
   nowMs: number,
   bytes: Uint8Array,
   start: number,
@@ -27,8 +27,10 @@ export function replyMultiGet(
   if (to.closed) return;
   const { keys } = state;
   const { frames } = to;
+  const operations = multiGetOperationsAt(bytes, start);
+  absences.resolve(bytes, operations, end, false);
   frames.begin(MGOT, messageId);
-  const tooLarge = writeMultiGot(frames, state, nowMs, bytes, multiGetOperationsAt(bytes, start), end);
+  const tooLarge = writeMultiGot(frames, state, nowMs, bytes, operations, end, absences);
   if (tooLarge === null) return frames.end();
   frames.abandon();
   const key = bytes.subarray(tooLarge.keyStart, tooLarge.keyEnd);

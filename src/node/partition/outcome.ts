@@ -3,7 +3,9 @@
  */
 
 import { DoneOutcome } from '../../protocol/client-codec.ts';
+import { DONE } from '../../protocol/opcode.ts';
 import { WriteKind } from '../../protocol/operations.ts';
+import type { Outcomes } from '../../replication/outcomes.ts';
 import { ApplyStatus } from '../../state/partition-state.ts';
 import {
   type ReplyTarget,
@@ -24,6 +26,20 @@ import {
   NOT_HOLDER_TEXT,
   NOT_INTEGER_TEXT,
 } from '../connection/texts.ts';
+
+/** Sends the retained reply to a transaction that reports its keys (C53). */
+export function replyReport(
+  outcomes: Outcomes,
+  attachment: number,
+  sequence: number,
+  to: ReplyTarget,
+  messageId: number,
+): void {
+  if (to.closed) return;
+  to.frames.begin(DONE, messageId);
+  outcomes.writeReply(attachment, sequence, to.frames);
+  to.frames.end();
+}
 
 export function replyOutcome(
   kind: number,

@@ -47,6 +47,7 @@ import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import type { QuotaLedger } from '../policies/quota-ledger.ts';
 import type { WritePace } from '../replication/write-pace.ts';
+import { Absences } from './absences.ts';
 import {
   addsDeadline,
   bytesAddedBy,
@@ -64,7 +65,7 @@ import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
 import { LoggedReads } from './logged-reads.ts';
-import { replyOutcome } from './outcome.ts';
+import { replyOutcome, replyReport } from './outcome.ts';
 import { PacedWrites } from './paced-writes.ts';
 import { PartitionReads } from './partition-reads.ts';
 import type { PartitionReplica } from './partition-replica.ts';
@@ -93,6 +94,7 @@ export class PartitionPrimary {
   readonly sessionEnds: SessionEnds;
   readonly expiry: KeyExpiry;
   readonly waves: WaveSpans;
+  readonly absences: Absences;
   /** True if the partition is scheduled for replication at the end of this event-loop turn. */
   dirty = false;
   /** The commit point that was last sent to the followers. */
@@ -147,6 +149,7 @@ export class PartitionPrimary {
     this.primary = new Primary(core, primaryEpoch.epoch, this.#epochStartLogMs, primaryEpoch.operationsMax);
     this.lease = new EpochLease(context);
     this.waves = new WaveSpans(host.waveProgress);
+    this.absences = new Absences(this, host.absenceTokens, context.ports.random);
     this.reads = new PartitionReads(this, context, host);
     this.sessionEnds = new SessionEnds(this);
     this.sessions = new PartitionSessions(this);
@@ -342,6 +345,7 @@ export class PartitionPrimary {
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && rejectWithoutEntry(this, kind, attachment, to, messageId, bytes, start, end)) return false;
     if (policies.isOn) to.units += policies.onAdmitted(this, kind, bytes, start, end);
+    if (kind === WriteKind.atomic) this.absences.resolve(bytes, keyEndOf(bytes, start), end, true);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
     if (built > 0) {
@@ -391,6 +395,7 @@ export class PartitionPrimary {
     if (!this.expireDueKeys(kind, bytes, start, end)) return false;
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     if (policies.isOn) to.units += policies.onAdmitted(this, kind, bytes, start, end);
+    if (kind === WriteKind.atomic) this.absences.resolve(bytes, keyEndOf(bytes, start), end, true);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
     this.changed();
@@ -545,6 +550,7 @@ export class PartitionPrimary {
       replica.applied += 1;
       state.apply(log, position);
       const { kind } = state.entry;
+      if (kind === WriteKind.atomic) this.absences.onTransactionApplied();
       if (kind === WriteKind.read || kind === WriteKind.multiRead) this.#loggedReads.onApplied(kind, position);
       else this.#reply(kind, position);
       if (kind === EntryKind.evictKey) this.#onEvictionApplied(position, state.status === ApplyStatus.evicted);
@@ -594,7 +600,11 @@ export class PartitionPrimary {
       if (kind === WriteKind.acquire && state.locks.permits.bytes > 0) this.locks.reportOtherLimit(to, messageId);
       const at = to.frames.length;
       if (status === ApplyStatus.granted) this.locks.grants.replyToEntry(to, messageId);
-      else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
+      else if (status === ApplyStatus.read && kind === WriteKind.atomic && state.entry.hasFlag(WriteFlag.reportsKeys)) {
+        const { attachments, entry } = state;
+        const attachment = attachments.find(entry.attachEpoch, entry.attachOperation);
+        replyReport(attachments.outcomes, attachment, entry.sequence, to, messageId);
+      } else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
       const { data, request, end } = state.entry;
       this.#gateFor(kind, data, request, end)?.holdWrite(to, at, kind, data, request, end);
     }
@@ -648,6 +658,7 @@ export class PartitionPrimary {
    */
   end(): void {
     this.ended = true;
+    this.absences.end();
     this.waves.onCommitted(this.log.next);
     this.ledger?.settleBefore(this.log.next);
     this.replica.setRetainsApplied(false);

@@ -185,7 +185,7 @@ export class PartitionReads {
     const gate = isUnsettled ? replica.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
-    replyMultiGet(to, messageId, state, this.#partition.logTimeMs(), bytes, start, end);
+    replyMultiGet(to, messageId, this.#partition, this.#partition.logTimeMs(), bytes, start, end);
     gate?.holdRead(to, at);
   }
 

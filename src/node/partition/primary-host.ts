@@ -6,6 +6,7 @@ import type { Policies } from '../policies/policies.ts';
 import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
 import type { Replicator } from '../replication/replicator.ts';
+import type { AbsenceTokens } from './absences.ts';
 import type { Clearance } from './clearance.ts';
 import type { LeasedReplies } from './leased-replies.ts';
 import type { ParkedRequests } from './parked-requests.ts';
@@ -38,6 +39,7 @@ export interface PrimaryHost {
   readonly parked: Pick<ParkedRequests, 'park'>;
   readonly strictReads: Pick<StrictReads, 'add' | 'leaseWaits'>;
   readonly waveProgress: WaveProgress;
+  readonly absenceTokens: AbsenceTokens;
   readonly losses: Pick<LockLosses, 'add'>;
   readonly connections: { of(id: number): ReplyTarget | null };
 }

@@ -22,7 +22,7 @@ import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
 import { BUSY_TEXT, FORGOTTEN_TEXT } from '../connection/texts.ts';
-import { replyOutcome } from './outcome.ts';
+import { replyOutcome, replyReport } from './outcome.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 
 export class Retries {
@@ -62,7 +62,13 @@ export class Retries {
       (status === RecordStatus.granted && this.#isHeld(attachment, sequence))
     ) {
       this.joinWait(kind, attachment, sequence, to, messageId, bytes, start);
-    } else replyRecord(kind, outcomes, attachment, sequence, status, to, messageId);
+    } else if (
+      status === RecordStatus.read &&
+      kind === WriteKind.atomic &&
+      hasFlag(bytes, start, WriteFlag.reportsKeys)
+    )
+      replyReport(outcomes, attachment, sequence, to, messageId);
+    else replyRecord(kind, outcomes, attachment, sequence, status, to, messageId);
     return true;
   }
 

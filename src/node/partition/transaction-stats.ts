@@ -15,9 +15,9 @@ export class TransactionStats {
 
   /** Counts the transaction that `state` has just applied. */
   record({ status, epoch, operation, entry }: PartitionState): void {
+    const isCommitted = status === ApplyStatus.applied || status === ApplyStatus.read;
     if (status === ApplyStatus.refused || status === ApplyStatus.fenced) this.rejected += 1;
     // The retry of a committed transaction has the revision of the original entry (R22).
-    else if (status === ApplyStatus.applied && epoch === entry.epoch && operation === entry.operation)
-      this.committed += 1;
+    else if (isCommitted && epoch === entry.epoch && operation === entry.operation) this.committed += 1;
   }
 }

@@ -2,7 +2,7 @@
 
 import { hashSlot } from '../../base/hash-slot.ts';
 import { codes } from '../../errors.ts';
-import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { EXACT_REPLIES_VERSION, INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, MGTL, PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { setStoresRate } from '../../protocol/token-bucket.ts';
@@ -64,6 +64,11 @@ export function checkWrite(
   if (payload === Payload.rate) setStoresRate(bytes, keyEnd);
   if (row.minVersion !== undefined && rejectIfOlder(context.clusterMap, from, messageId, row.feature, row.minVersion))
     return REJECTED;
+  if (row.opcode === ATOM && hasFlag(bytes, start, WriteFlag.reportsKeys)) {
+    // The replicas retain such replies without a check of their memory, so only gateways may request them.
+    if (!from.decoder.acceptsLongFrames) return malformed(from, messageId, row.name);
+    if (rejectIfOlder(context.clusterMap, from, messageId, 'a report of keys', EXACT_REPLIES_VERSION)) return REJECTED;
+  }
   const hasSteps = row.opcode === ATOM || row.opcode === MGTL;
   if (hasSteps && rejectIfTooManySteps(from, messageId, bytes, keyEnd, end)) return REJECTED;
   if (lockFlags === LOCK_STEALS) auditSteal(context, from, bytes, start + WRITE_KEY, keyEnd);

@@ -37,7 +37,7 @@ export interface Message {
 }
 
 /** The state of a key at the time of WATCH. */
-export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs'>;
+export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs' | 'absence'>;
 
 const DELETED: Change = { value: null, ttlMs: NO_TTL };
 
@@ -54,6 +54,11 @@ export class Overlay {
   protected counted: Set<string> | null = null;
   /** The used keys with a TTL that only calls with `isRevisable` have used. These may expire before the commit. */
   revisable: Set<string> | null = null;
+  /**
+   * If not null, it collects the keys that calls with `isRevisable` have deleted before any other use. The commit
+   * deletes them without a check, and reports whether they existed (C53).
+   */
+  unchecked: Set<string> | null = null;
   /** True during a call whose reply can be corrected after the commit, because no write depends on it. */
   protected isRevisable = false;
   /** The total size of the values and messages that were written. */
@@ -106,7 +111,7 @@ export class Overlay {
   counts(key: string): boolean {
     if (this.changes.has(key) || (this.used.has(key) && !this.counted?.has(key))) return this.has(key);
     const { revision, deadlineMs } = this.#read(key);
-    if (deadlineMs) this.counted?.add(key);
+    if (deadlineMs && !(this.isRevisable && this.unchecked !== null)) this.counted?.add(key);
     return revision !== 0n;
   }
 
@@ -218,13 +223,14 @@ export class Overlay {
     return ttlMs === KEEP_TTL ? this.#read(key, true).ttlMs : ttlMs;
   }
 
-  /** Returns true if neither the value nor the TTL of a key has changed since WATCH. */
+  /** Returns true if neither the value nor the TTL of a key has changed since WATCH, and an absent key was not written. */
   isUnchanged(key: string, watched: Watched): boolean {
     const change = this.changes.get(key);
     // Removing the TTL of a key that has none, as GETEX can, changes nothing.
     const isNoChange = change?.value === undefined && change?.ttlMs === NO_TTL && watched.deadlineMs === 0;
     if (change !== undefined && !isNoChange) return false;
-    const { revision, deadlineMs } = this.#read(key, true);
+    const { revision, deadlineMs, absence } = this.#read(key, true);
+    if (watched.absence && absence !== watched.absence) return false;
     return revision === watched.revision && deadlineMs === watched.deadlineMs;
   }
 
@@ -274,6 +280,11 @@ export class Overlay {
 
   /** Deletes a key, and returns whether it existed. */
   delete(key: string): boolean {
+    if (this.isRevisable && this.unchecked !== null && !this.used.has(key)) {
+      this.unchecked.add(key);
+      this.#change(key, DELETED);
+      return this.#snapshot.entryOf(key).revision !== 0n;
+    }
     const existed = this.counts(key);
     if (existed) this.#change(key, DELETED);
     return existed;
@@ -298,6 +309,8 @@ export class Overlay {
   plainChangeOf(key: string): Change | null {
     const change = this.changes.get(key);
     if (change === undefined || this.used.get(key) === true || this.messages.length > 0) return null;
+    // Only a transaction's delete aborts the blocks that watch a key that was created and deleted again (C52).
+    if (change.value === null && this.#snapshot.entryOf(key).revision === 0n) return null;
     if (change.ttlMs !== KEEP_TTL || change.patched !== undefined) return change;
     return this.#snapshot.entryOf(key).revision === 0n ? { ...change, ttlMs: NO_TTL } : null;
   }

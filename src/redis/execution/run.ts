@@ -1,7 +1,7 @@
 /** One run of a batch's units on an overlay. It is discarded if a script has used a key that was not read (Y11). */
 import { writeU48 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
-import { ABSENT, type ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, type Committed, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, BULK_LIMITS, operationsIn } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -30,6 +30,9 @@ const PROGRESS_KEYS_MIN = 256;
  * repeated instead, because it soon finds a round trip in which none of its keys expires.
  */
 const BULK_DELETE_KEYS_MIN = 64;
+
+/** The entry of a key that was created after the read. Only a delete uses it, which needs no value. */
+const CREATED: ReadEntry = { ...ABSENT, revision: 1n };
 
 export interface Source {
   /** The keys that have been read. */
@@ -181,14 +184,17 @@ export class Run extends Overlay {
     return true;
   }
 
-  /** Repeats the calls whose keys had expired at the log time of the commit, and replaces their replies. */
-  revise(committedAtMs: number): void {
-    const { revisable, source } = this;
-    const hasExpired = (key: string): boolean =>
-      revisable?.has(key) === true && (source.entryOf(key).deadlineMs as number) <= committedAtMs;
-    const entryOf = (key: string): ReadEntry => (hasExpired(key) ? ABSENT : source.entryOf(key));
+  /** Repeats the calls whose keys were removed or created between the read and the commit, and replaces their replies. */
+  revise({ existed, sum: committedAtMs }: Committed): void {
+    const { revisable, unchecked, source } = this;
+    const wasRead = (key: string): boolean => source.entryOf(key).revision !== 0n;
+    const exists = (key: string): boolean =>
+      existed?.has(key) ?? (source.entryOf(key).deadlineMs as number) > committedAtMs;
+    const differs = (key: string): boolean =>
+      Boolean(revisable?.has(key) || unchecked?.has(key)) && exists(key) !== wasRead(key);
+    const entryOf = (key: string): ReadEntry => (!differs(key) ? source.entryOf(key) : wasRead(key) ? ABSENT : CREATED);
     for (const [call, replies, at] of this.#revisableCalls ?? [])
-      if (call.keys.some(hasExpired)) replies[at] = executeCall(call, new Overlay({ entryOf }, this.unixMs));
+      if (call.keys.some(differs)) replies[at] = executeCall(call, new Overlay({ entryOf }, this.unixMs));
   }
 
   /** Undoes what the units have recorded outside the overlay. */

@@ -7,7 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
 import { BULK_LIMITS, isBulk } from '../../protocol/atomic-codec.ts';
-import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { EXACT_REPLIES_VERSION, VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
 import { type Call, usesValues } from '../commands/command.ts';
@@ -78,12 +78,20 @@ export class Transactions {
     this.#replicaRuns = new ReplicaRuns(node, keys, this.#pacer, this.#large);
   }
 
-  /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
+  /** True if the primaries track absent keys (C52) and report what a commit has removed (C53). */
+  get isExact(): boolean {
+    return (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= EXACT_REPLIES_VERSION;
+  }
+
+  /** Reads the states of keys in one slot, for WATCH. */
   watch(keys: readonly string[]): Promise<Watched[]> {
     const parts = this.#partsFor(null, () => 0);
+    parts.tracksAbsence = () => this.isExact;
     return repeat(parts, ADVICE, async (attempt) => {
       await attempt.readEntries(keys);
-      return keys.map((key) => attempt.entryOf(key)).map(({ revision, deadlineMs }) => ({ revision, deadlineMs }));
+      return keys
+        .map((key) => attempt.entryOf(key))
+        .map(({ revision, deadlineMs, absence }) => ({ revision, deadlineMs, absence }));
     });
   }
 
@@ -207,11 +215,17 @@ export class Transactions {
   async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const snapshot = new Snapshot(this.#large);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
+    if (units.some(({ watched }) => watched !== null)) {
+      const tracked = new Set(watchedKeysOf(units, (state) => Boolean(state?.absence)));
+      parts.tracksAbsence = (key) => tracked.has(key);
+    }
     let latest: Run | undefined;
     let hasMetExpiry = false;
+    let reportsKeys = false;
     const startRun = (): Run => {
       latest = new Run(snapshot, this.#context.ports.clock);
-      latest.revises = hasMetExpiry;
+      latest.revises = hasMetExpiry || reportsKeys;
+      if (reportsKeys) latest.unchecked = new Set();
       return latest;
     };
     const { send } = parts;
@@ -229,6 +243,7 @@ export class Transactions {
     const onConflict = ({ failure }: Attempt): undefined => {
       this.#markContended(keys);
       hasMetExpiry ||= this.#expiresSoon(snapshot.entryOf(failure.changedKey));
+      reportsKeys = this.isExact && (hasMetExpiry || units.some(hasPlainDelete));
       const isDivisible = units.length > 1 || units.every(({ isAtomic, effect }) => !isAtomic && effect === 'read');
       if (failure.writtenKeys !== null || !isDivisible) return;
       const leftMs = parts.deadlineMs - parts.ports.clock.monotonicMs();
@@ -313,8 +328,11 @@ export class Transactions {
       if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
       for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
       if (overlay.revises) this.#allowExpiry(attempt, overlay);
-      const { revision, sum } = await attempt.commit(steps, []);
-      if (overlay.revisable?.size) overlay.revise(Number(sum));
+      const mayDiffer = Boolean(overlay.revisable?.size || overlay.unchecked?.size);
+      attempt.reportsKeys = mayDiffer && overlay.unchecked !== null;
+      const committed = await attempt.commit(steps, []);
+      const { revision } = committed;
+      if (mayDiffer) overlay.revise(committed);
       for (const [key, change] of overlay.changes) this.#large.onCommitted(key, change, revision);
       if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);
     } else if (isPlain(units, keys)) this.#predictions.score(firstCallOf(units), false);
@@ -323,13 +341,14 @@ export class Transactions {
   }
 
   /** Lets keys expire before the commit (X3). As few as possible get a check of their TTL, which a renewal would fail. */
-  #allowExpiry(attempt: Attempt, { bulkDeleted, revisable, source }: Run): void {
+  #allowExpiry(attempt: Attempt, { bulkDeleted, revisable, unchecked, used, source }: Run): void {
     for (const key of bulkDeleted ?? []) {
       attempt.allowExpiry(key, false);
       revisable?.delete(key);
     }
     for (const key of revisable ?? []) {
-      if (this.#expiresSoon(source.entryOf(key))) attempt.allowExpiry(key, true);
+      if (this.#expiresSoon(source.entryOf(key)))
+        attempt.allowExpiry(key, unchecked === null || used.get(key) === true);
       else revisable?.delete(key);
     }
   }
@@ -427,9 +446,14 @@ function onlyWrites({ calls, effect, observed, fence }: Unit): boolean {
   return effect === 'write' && observed === null && fence === null && calls.every(isPlainSet);
 }
 
-function watchedKeysOf(units: readonly Unit[]): string[] {
+function hasPlainDelete({ calls }: Unit): boolean {
+  return calls.some(({ command }) => command.isPlainDelete);
+}
+
+function watchedKeysOf(units: readonly Unit[], isWanted: (state: Watched | null) => boolean = () => true): string[] {
   const keys = new Set<string>();
-  for (const { watched } of units) if (watched !== null) for (const key of watched.keys()) keys.add(key);
+  for (const { watched } of units)
+    if (watched !== null) for (const [key, state] of watched) if (isWanted(state)) keys.add(key);
   return [...keys];
 }
 

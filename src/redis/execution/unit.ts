@@ -36,8 +36,8 @@ export class Unit {
   /** The keys that must not have changed. A key has null if its WATCH has failed. */
   watched: ReadonlyMap<string, Watched | null> | null = null;
   /**
-   * The connection's watched keys, if the unit precedes their EXEC and may see one of them change. A key that is created
-   * and deleted again leaves no trace, so the unit must record such a change.
+   * The connection's watched keys, if the unit precedes their EXEC and may see one of them change. Below cluster version
+   * 10, a key that is created and deleted again leaves no trace, so the unit must record such a change.
    */
   observed: Map<string, Watched | null> | null = null;
   fence: Fence | null = null;

@@ -4,14 +4,16 @@
  */
 
 import { BLOCK_BYTES_MAX } from '../../base/arena.ts';
-import { bytesEqual, readU32, readU48 } from '../../base/bytes.ts';
+import { bytesEqual, readU16, readU32, readU48, writeU32 } from '../../base/bytes.ts';
 import type { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { valueFitsBlock } from '../../keyspace/entry.ts';
 import { EPHEMERAL, type KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
+import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { buildPatched, PATCH_OLD_LENGTH, PATCH_REVISION } from '../../protocol/patch-codec.ts';
 import { changesKey } from '../../protocol/request-keys.ts';
+import { WriteFlag } from '../../protocol/write.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { hasDependentChanges, isFencedByOwnLock, selfContainedKey } from './ephemeral.ts';
@@ -23,7 +25,7 @@ const cursor = new AtomicReader();
 /** Holds a patched value while the key's block still has the old one. */
 const patched: Uint8Array = new Uint8Array(BLOCK_BYTES_MAX);
 
-export function applyAtomic(state: PartitionState): void {
+export function applyAtomic(state: PartitionState, attachment: number, sequence: number): void {
   const { keys } = state;
   const { data, keyEnd: payload, end } = state.entry;
   for (const operation = cursor.reset(data, payload, end); operation.next();) {
@@ -39,6 +41,7 @@ export function applyAtomic(state: PartitionState): void {
     state.payloadLow = operation.index;
     return;
   }
+  const report = state.entry.hasFlag(WriteFlag.reportsKeys) ? reportOfKeys(state) : null;
   const isDependent = state.fenceCount > 0 && hasDependentChanges(state);
   let firstSum: bigint | null = null;
   let reportsTime = false;
@@ -51,6 +54,30 @@ export function applyAtomic(state: PartitionState): void {
   state.applied();
   // From the time, the client derives which of its keys have expired (C44).
   if (firstSum !== null || reportsTime) setSum(state, firstSum ?? BigInt(Math.floor(state.entry.timeMs)));
+  if (report !== null) retainReport(state, attachment, sequence, report);
+}
+
+/** Returns the body of a reply with only its bits, which show the operations whose keys exist (C53). */
+function reportOfKeys({ keys, entry: { data, keyEnd, end } }: PartitionState): Uint8Array {
+  const report = new Uint8Array(codec.EXISTED_BITS + Math.ceil(readU16(data, keyEnd) / 8));
+  for (const operation = cursor.reset(data, keyEnd, end); operation.next();) {
+    if (operation.isChannel || keys.find(data, operation.keyStart, operation.keyEnd) < 0) continue;
+    const at = codec.EXISTED_BITS + (operation.index >> 3);
+    report[at] = (report[at] as number) | (1 << (operation.index & 7));
+  }
+  return report;
+}
+
+/** Completes the reply, and retains it for retries like that to a logged read (R30). */
+function retainReport(state: PartitionState, attachment: number, sequence: number, report: Uint8Array): void {
+  report[DONE_OUTCOME] = DoneOutcome.applied;
+  writeU32(report, DONE_EPOCH, state.epoch);
+  writeU32(report, DONE_EPOCH + 4, state.operation);
+  writeU32(report, DONE_PAYLOAD, state.payloadHigh);
+  writeU32(report, DONE_PAYLOAD + 4, state.payloadLow);
+  const { outcomes } = state.attachments;
+  if (outcomes.recordRead(attachment, sequence, state.entry.lowestUnanswered, report, 0, report.length))
+    state.status = RecordStatus.read;
 }
 
 /**

@@ -21,6 +21,11 @@ import { passesCheck } from './atomic.ts';
 /** The size of a page of gets that have value limits. It fits 2 MiB. */
 const LARGE_PAGE_BYTES: number = ATOMIC_LIMITS.bytes + 128 * 1024;
 
+/** Returns the tokens of absent keys (C52). Only a primary has them. */
+export interface AbsenceTracker {
+  track(bytes: Uint8Array, start: number, end: number): number;
+}
+
 const cursor = new AtomicReader();
 
 /**
@@ -36,6 +41,7 @@ export function writeMultiGot(
   bytes: Uint8Array,
   start: number,
   end: number,
+  absences?: AbsenceTracker,
 ): AtomicReader | null {
   const { keys } = state;
   let mayHaveExpired = false;
@@ -67,9 +73,10 @@ export function writeMultiGot(
     if (isLarge && get.kind === AtomicKind.get) return get;
     writeRevision(frames, keys, slot);
     frames.u32(length);
-    if (get.kind === AtomicKind.getEntry) {
+    if (get.kind !== AtomicKind.get) {
       const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
-      frames.u48(deadlineMs);
+      const isTracked = slot < 0 && get.kind === AtomicKind.getTracked && absences !== undefined;
+      frames.u48(isTracked ? absences.track(bytes, get.keyStart, get.keyEnd) : deadlineMs);
       // The key was alive when a deferred read arrived, so its deadline may have passed since.
       frames.u48(deadlineMs === 0 ? 0 : Math.max(1, deadlineMs - nowMs));
     }

@@ -6,6 +6,7 @@ import { Arena } from '../../../src/base/arena.ts';
 import { writeU16, writeU32 } from '../../../src/base/bytes.ts';
 import type { ReplyTarget } from '../../../src/node/connection/reply.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
+import { AbsenceTokens } from '../../../src/node/partition/absences.ts';
 import { CLEARED_PER_TURN } from '../../../src/node/partition/clearance.ts';
 import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts';
 import { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
@@ -283,6 +284,7 @@ export class PartitionWorld {
   #host(): PrimaryHost {
     return {
       waveProgress: { effective: 0 },
+      absenceTokens: new AbsenceTokens(),
       replicator: {
         replicate: ({ log }) => {
           this.replicatedUntil = log.next;
