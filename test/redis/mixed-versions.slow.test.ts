@@ -41,6 +41,8 @@ needs('git-history')('Redis clients use keys, locks and scripts beside a release
   t.deepEqual(new Set((await client.call('MGET', ...keys)) as string[]), new Set(['3']));
   t.deepEqual(((await client.call('KEYS', 'k*')) as string[]).sort(), keys.toSorted());
   t.deepEqual(await client.call('PUBSUB', 'NUMSUB', 'a'), ['a', 0]);
+  for (const key of keys)
+    t.deepEqual((await inTurn(client, `WATCH {${key}}new`, 'MULTI', `DEL ${key} {${key}}new`, 'EXEC')).at(-1), [1]);
 });
 
 needs('git-history')(

@@ -68,14 +68,29 @@ function block(source: CommandSource): Args[] {
   return [[source.anyCase('multi')], ...queued, [source.anyCase(source.chance(0.1) ? 'discard' : 'exec')]];
 }
 
-/** Makes only one change, because keyval does not notice changes that restore a missing key or a deadline. */
-function watchedBlock(source: CommandSource): Step[] {
-  const watch = own(['watch', ...source.several(1, 2, () => source.pick(source.keys))]);
+function changeOf(source: CommandSource): Args {
   const drawn = source.dataCommand();
-  // A SET with a past deadline is two changes: Redis creates the key, which then expires.
-  const change = /^set$/i.test(drawn[0] as string) && drawn.includes(PAST) ? drawn.slice(0, 3) : drawn;
+  // For a SET with a past deadline, only Redis creates the key, which then expires.
+  return /^set$/i.test(drawn[0] as string) && drawn.includes(PAST) ? drawn.slice(0, 3) : drawn;
+}
+
+/** Several changes end by deleting the watched keys, because keyval does not notice those that restore a deadline. */
+function watchedBlock(source: CommandSource): Step[] {
+  const keys = source.several(1, 2, () => source.pick(source.keys));
+  const [remove, watch] = [
+    ['del', ...keys],
+    ['watch', ...keys],
+  ];
+  const isUndone = source.chance(0.4);
+  const changes = isUndone
+    ? [...source.several(1, 3, () => withKey(source, source.pick(keys), () => changeOf(source))), remove]
+    : [changeOf(source)];
   const unwatch = source.chance(0.1) ? [['unwatch']] : [];
-  return [watch, (source.chance(0.7) ? other : own)(change), own(...unwatch, ...block(source), ['unwatch'])];
+  return [
+    isUndone ? own(remove, watch) : own(watch),
+    (source.chance(0.7) ? other : own)(...changes),
+    own(...unwatch, ...block(source), ['unwatch']),
+  ];
 }
 
 function loadedScript(source: CommandSource): Step[] {
