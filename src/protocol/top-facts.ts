@@ -42,3 +42,11 @@ export function busiest<Row extends TopCounts>(rows: readonly Row[], by: TopOrde
     .sort((one, other) => countOf(other) - countOf(one))
     .slice(0, limit);
 }
+
+/**
+ * Returns the rows that a node reports: the `limit` busiest by `by`, and the `limit` busiest by all requests. A row that
+ * has no requests of the kind `by` on this node may have them on another, and its sum then needs these counts.
+ */
+export function rowsToReport<Row extends TopCounts>(rows: readonly Row[], by: TopOrder, limit: number): Row[] {
+  return [...new Set([...busiest(rows, by, limit), ...busiest(rows, 'all', limit)])];
+}

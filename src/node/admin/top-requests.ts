@@ -1,7 +1,7 @@
 /** Serves the CLUS command `top`: it samples this node's requests, and replies with what the viewer may see. */
 import * as v from 'valibot';
 import {
-  busiest,
+  rowsToReport,
   TOP_DURATION_MS,
   TOP_LIMIT,
   TOP_ORDERS,
@@ -21,7 +21,7 @@ import type { NodeContext } from '../context.ts';
  */
 const WINDOWS_MAX = { all: 16, withoutAdmin: 8, ofOneUser: 4 } as const;
 /**
- * The maximum number of rows in each list of a reply. A node reports more rows than are shown, because a row can be
+ * The number of rows that a reply lists for one order. A node reports more rows than are shown, because a row can be
  * among the busiest only in the sum of all nodes.
  */
 const ROWS_MAX: number = 3 * TOP_LIMIT.max;
@@ -95,12 +95,12 @@ function isAdmin(user: User): boolean {
 function answerOf(sample: Sample, viewer: User, by: TopOrder): TopAnswer {
   const bytesOf = (item: string): Buffer => Buffer.from(item.slice(0, SAMPLED_KEY_BYTES_MAX), 'latin1');
   const users = sample.users.rows().filter(({ item }) => isAdmin(viewer) || item === viewer.name);
-  const clients = isAdmin(viewer) ? busiest(sample.clients.rows(), by, ROWS_MAX) : null;
+  const clients = isAdmin(viewer) ? rowsToReport(sample.clients.rows(), by, ROWS_MAX) : null;
   const keys = sample.keys.rows().filter(({ item }) => viewer.may('read', bytesOf(item)));
   return {
-    users: busiest(users, by, ROWS_MAX).map(({ item, ...counts }) => ({ user: item || null, ...counts })),
+    users: rowsToReport(users, by, ROWS_MAX).map(({ item, ...counts }) => ({ user: item || null, ...counts })),
     clients: clients?.map(({ item, ...counts }) => ({ ...(JSON.parse(item) as TopClient), ...counts })) ?? null,
-    keys: busiest(keys, by, ROWS_MAX).map(({ item, ...counts }) => ({
+    keys: rowsToReport(keys, by, ROWS_MAX).map(({ item, ...counts }) => ({
       key64: bytesOf(item).toString('base64'),
       ...(item.length > SAMPLED_KEY_BYTES_MAX && { truncated: true }),
       ...counts,

@@ -51,6 +51,25 @@ for (const directRouting of [true, false]) {
   );
 }
 
+scenario(
+  'sorting by writes includes the requests on nodes that have served only reads',
+  { partitions: 8 },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ primaries: 'spread' });
+    await c.until(() => new Set(c.map.partitions.map(({ primary }) => primary)).size === 3);
+    await c.sleep(10_000);
+    const keys = c.seats.map((seat) => keyAt(seat, 'k'));
+    for (const key of keys) await c.client.get(key);
+    const sample = top(c, 2000, 'writes');
+    await c.sleep(100);
+    for (const key of keys) await c.client.get(key);
+    await c.client.put(keys[0] as string, '');
+    const found = await sample;
+    t.like([found.users, found.clients], [[{ reads: 3, writes: 1 }], [{ reads: 3, writes: 1 }]]);
+    t.deepEqual(keysOf(found), { [keys[0] as string]: [1, 1, 0] });
+  },
+);
+
 scenario('a relayed client is shown with its own host', ROUND_TRIP_10_MS, async (t, c) => {
   const { client, process } = c.sim.addClient({ name: 'web', directRouting: false }, undefined, [c.backups[0].address]);
   await client.put('a', '');
