@@ -42,6 +42,11 @@ needs('chromium')('the Top view shows names as text, and only what the user may 
   await page.setViewportSize({ width: 375, height: 800 });
   t.deepEqual(await accessibilityProblems(page), []);
   t.false(await scrollsSideways(page));
+  t.true(
+    await page.evaluate<boolean>(
+      "[...document.querySelectorAll('.scroll')].every((one) => one.scrollWidth <= one.clientWidth)",
+    ),
+  );
   await page.getByRole('link', { name: 'Writes' }).click();
   await page.getByText('private').waitFor({ state: 'detached' });
   await page.getByText('shop/visits').waitFor();

@@ -91,22 +91,25 @@ function List<Row extends TopJson<'counts'>>({ title, rows, columns, kinds = KIN
       {rows.length === 0 ? (
         <Empty>The last sample has no matching requests.</Empty>
       ) : (
-        <Table label={title} columns={headings}>
-          {rows.map((row, rank) => (
-            <tr key={rank}>
-              {Object.values(columns).map((cellOf, at) => (
-                <td key={at} class={at === 0 ? 'key-name' : undefined}>
-                  {cellOf(row)}
-                </td>
-              ))}
-              {kinds.map((kind) => (
-                <td key={kind} class="number">
-                  {formatCount(row[kind])}
-                </td>
-              ))}
-            </tr>
-          ))}
-        </Table>
+        <div class="top-list">
+          <Table label={title} columns={headings}>
+            {rows.map((row, rank) => (
+              <tr key={rank}>
+                {Object.values(columns).map((cellOf, at) => (
+                  <td key={at} class={at === 0 ? 'key-name' : undefined}>
+                    {cellOf(row)}
+                  </td>
+                ))}
+                {kinds.map((kind) => (
+                  <td key={kind} class="number">
+                    <span class="top-label">{LABELS[kind]}/s</span>
+                    {formatCount(row[kind])}
+                  </td>
+                ))}
+              </tr>
+            ))}
+          </Table>
+        </div>
       )}
     </Card>
   );
