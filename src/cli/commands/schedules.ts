@@ -142,7 +142,7 @@ function historyRowOf(run: ScheduleHistoryEntry): string[] {
     `${run.attempt}${run.manual ? ' (manual)' : ''}`,
     formatTime(run.startedAtMs),
     run.durationMs === null ? '-' : timeText(run.durationMs),
-    run.result,
+    run.attempt === 0 ? 'skipped' : run.result,
     run.process ?? '-',
     run.error ?? '-',
   ];

@@ -155,10 +155,10 @@ export class ScheduleRecords {
   }
 
   /**
-   * Adds `run`, and the state's `previous` attempt if that is missing. The caller holds the lock, so all earlier runs
-   * without a result have lost it.
+   * Adds one run or several (newest first), and the state's `previous` attempt if that is missing. The caller holds the
+   * lock, so all earlier runs without a result have lost it.
    */
-  addRun(run: ScheduleHistoryEntry | null, previous: ScheduleAttempt | null = null): Reading {
+  addRun(run: ScheduleHistoryEntry | ScheduleHistoryEntry[] | null, previous: ScheduleAttempt | null = null): Reading {
     this.#history = this.#changeHistory((runs) =>
       [
         run ?? [],

@@ -59,6 +59,8 @@ const SILENT_TRIES_MAX = 12;
 const REQUEST_AGE_MS_MAX = 24 * 60 * MINUTE_MS;
 /** The time to the next occurrence below which a run starts without waiting for its entry in the history. */
 const HURRY_MS = 1000;
+/** The most entries that one series of skipped occurrences gets, so that it does not push the runs out of the history. */
+const SKIPPED_ENTRIES_MAX = 3;
 const RUN_ADVICE = "to run the occurrence anyway, use 'keyval schedules --run NAME --occurrence TIME'";
 
 function restoredError(advice: string): KeyvalError {
@@ -121,6 +123,8 @@ class Scheduler {
   /** The monotonic time from which to write the index entry. */
   #indexAtMs = 0;
   #hasIndexFailed = false;
+  /** The latest Unix time at which this call has found the schedule paused. */
+  #pauseSeenAtMs = 0;
   /** True from the start of a callback until its result is stored. */
   isRunning = false;
   /** How often this call has tried to replace the same revisions of the state and the control key. */
@@ -172,6 +176,7 @@ class Scheduler {
     // If a paused schedule is removed, the occurrences that the pause has suppressed must not run.
     if (entry === null && this.#control.value.pausedAtMs !== null)
       this.#caller = { ...this.#caller, startMs: this.#nowMs };
+    if (this.#control.value.pausedAtMs !== null) this.#pauseSeenAtMs = this.#nowMs;
     if (isControlOutdated) await this.#control.read();
     const [state, revision] = [parseState(entry?.value), entry?.revision ?? 0n];
     if (state === null) this.#indexAtMs = 0;
@@ -286,15 +291,24 @@ class Scheduler {
     await this.#tryWrite(this.#records.changeControl((control) => ({ ...control, failingAtMs, failedAtMs })));
   }
 
-  /** Adds one entry to the history for the occurrences that an overdue or paused schedule has skipped. */
+  /** Adds the occurrences that an overdue or paused schedule has skipped to the history. The last entry covers the rest. */
   async #recordSkipped({ nextAtMs, last }: ScheduleState, skippedUntilMs: number): Promise<void> {
     if (nextAtMs === null || nextAtMs >= skippedUntilMs) return;
     const isRestored = precedesRestore(this.#caller, nextAtMs, this.#nowMs);
-    if (!isRestored && nextAtMs + OVERDUE_MS > this.#nowMs) return;
-    const cause = isRestored ? `${RESTORED_TEXT}; the schedule` : 'the schedule skipped this occurrence and';
-    const error = `${cause} continued with ${instantAt(skippedUntilMs).toISOString()}`;
-    const skipped = { scheduledAtMs: nextAtMs, attempt: 0, result: 'failed', durationMs: null, error } as const;
-    await this.#tryWrite(this.#records.addRun({ ...this.#describeRun(skipped, false), skippedUntilMs }, last));
+    if (!isRestored && nextAtMs > this.#pauseSeenAtMs && nextAtMs + OVERDUE_MS > this.#nowMs) return;
+    const entries: ScheduleHistoryEntry[] = [];
+    for (let scheduledAtMs = nextAtMs; scheduledAtMs < skippedUntilMs && entries.length < SKIPPED_ENTRIES_MAX;) {
+      const followingMs = this.#caller.times.next(scheduledAtMs);
+      const coversRest = entries.length === SKIPPED_ENTRIES_MAX - 1 && followingMs < skippedUntilMs;
+      const cause = precedesRestore(this.#caller, scheduledAtMs, this.#nowMs)
+        ? `${RESTORED_TEXT}; the schedule${coversRest ? ' skipped the following ones too, and' : ''}`
+        : `the schedule skipped this occurrence${coversRest ? ' and the following ones,' : ''} and`;
+      const error = `${cause} continued with ${instantAt(skippedUntilMs).toISOString()}`;
+      const skipped = { scheduledAtMs, attempt: 0, result: 'failed', durationMs: null, error } as const;
+      entries.unshift({ ...this.#describeRun(skipped, false), skippedUntilMs });
+      scheduledAtMs = followingMs;
+    }
+    await this.#tryWrite(this.#records.addRun(entries, last));
   }
 
   /** Adds the index entry. Only listings need it, so a failure does not delay the schedule. */

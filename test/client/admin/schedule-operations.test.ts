@@ -244,7 +244,10 @@ timed(
     await run(1);
     await admin.resumeSchedule(NAME);
     await c.advance(0);
-    t.like(await admin.scheduleHistory(NAME), [{ result: 'succeeded' }, { scheduledAtMs: START, attempt: 0 }]);
+    t.like(await admin.scheduleHistory(NAME), [
+      { result: 'succeeded' },
+      { scheduledAtMs: START + 2 * HOUR, attempt: 0 },
+    ]);
     await run(2);
     await t.throwsAsync(run(1, true), { message: /already succeeded/ });
     await t.throwsAsync(run(-1), { code: 'KV_CONFLICT', message: /no record/ });
@@ -255,6 +258,30 @@ timed(
     );
   },
 );
+
+for (const [pauseSeconds, skipped] of [
+  [40, [30]],
+  [100, [90, 60, 30]],
+  [400, [90, 60, 30]],
+] as const)
+  timed(
+    `the history lists the occurrences that a pause of ${pauseSeconds + 25} s has skipped`,
+    async (t, c, job, admin) => {
+      await c.advance(START - c.now);
+      void job.start(await c.client(), { everyMs: 30_000 });
+      await c.advance(1000);
+      await admin.pauseSchedule(NAME);
+      await c.advance((pauseSeconds + 25) * 1000);
+      await admin.resumeSchedule(NAME);
+      await c.advance(0);
+      const runs = (await admin.scheduleHistory(NAME)).filter(({ attempt }) => attempt === 0);
+      t.deepEqual(
+        runs.map(({ scheduledAtMs }) => (scheduledAtMs - START) / 1000),
+        [...skipped],
+      );
+      t.is(runs[0]?.error?.includes('and the following ones'), pauseSeconds === 400);
+    },
+  );
 
 timed('the history has the causes of an error, and a request expires after a day', async (t, c, job, admin) => {
   const [kv, options] = [await c.client(), { cron: '@monthly', attempts: 1 }];
