@@ -1,6 +1,7 @@
 /**
- * Serves the routes under `/schedules`. A listing requires the `read` permission for the entire prefix. The other
- * routes require the permission for each key that they read or write, as the same calls of a client do.
+ * Serves the routes under `/schedules`. A listing with a prefix requires the `read` permission for that entire prefix,
+ * and one without lists what the caller may read. The other routes require the permission for each key that they read
+ * or write, as the same calls of a client do.
  */
 import { isUtf8 } from 'node:buffer';
 import { ScheduleOperations } from '../client/admin/schedule-operations.ts';
@@ -74,7 +75,7 @@ export const scheduleRoutes: Readonly<Record<string, Methods>> = {
 async function getSchedules(call: Call): Promise<void> {
   const { query, exchange, clients, caller } = call;
   const options = { prefix: query.text('prefix') ?? '', limit: query.integer('limit', SCHEDULES_LISTED_MAX) };
-  requirePermission(caller, 'read', Buffer.from(options.prefix));
+  if (options.prefix !== '') requirePermission(caller, 'read', Buffer.from(options.prefix));
   const { signal } = exchange.connection;
   const list = await clients.runScan(caller, () => listSchedules(createView(call), options, { signal }));
   sendJson(exchange, 200, list satisfies ScheduleJson<'Schedules'>);
@@ -161,6 +162,10 @@ function createView(call: Call, onPut?: () => void): AdminView {
     dispatcher: client.dispatcher,
     admin: (options) => client.admin(options),
     range: (options) => client.range({ ...options, values: false }),
+    isListed: (name) => {
+      const { state, control } = scheduleKeys(name);
+      return [state, control].every((key) => call.caller.may('read', Buffer.from(key)));
+    },
     getEntry,
     get: async (key) => (await getEntry(key))?.value ?? null,
     delete: (key, options) => client.delete(permitted('write', key), options),

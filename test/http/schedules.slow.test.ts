@@ -44,6 +44,14 @@ test('a user with permissions for the keys of a schedule pauses, runs and resume
   t.is((await ask(`${HISTORY}?name=job`)).json.pausedAtMs, null);
 });
 
+test('a listing without a prefix has the schedules that the user may read', async (t) => {
+  const { as } = await setUp(t);
+  const namesOf = async (user: string): Promise<string[]> =>
+    (await as(user)('GET /schedules')).json.schedules.map(({ name }: { name: string }) => name);
+  t.deepEqual(await Promise.all(['owner', 'reader', 'writer'].map(namesOf)), [['job'], ['job', 'job-2'], []]);
+  t.is((await as('owner')('GET /schedules?prefix=job')).status, 403);
+});
+
 test('a request that is forbidden or invalid does not change a schedule', async (t) => {
   const { kv, as, ask } = await setUp(t);
   for (const line of CHANGES) {

@@ -44,6 +44,8 @@ type Read = (key: string) => Promise<string | null>;
 /** @internal The part of a client that administration uses. */
 export interface AdminView extends Pick<StateView, 'dispatcher' | 'get' | 'getEntry' | 'put' | 'delete' | 'range'> {
   admin(options?: RequestOptions): { lock(key: string): Promise<{ readonly lock: object | null }> };
+  /** Selects the schedules that a listing includes. By default, it includes all. */
+  isListed?(name: string): boolean;
 }
 
 /** @internal */
@@ -68,7 +70,8 @@ export async function listSchedules(
   let entries = 0;
   for await (const { key } of view.range({ ...request, prefix: SCHEDULE_INDEX_PREFIX + prefix, values: false })) {
     const name = key.slice(SCHEDULE_INDEX_PREFIX.length, -KEEP_SUFFIX.length);
-    if (key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null) names.push(name);
+    const isValid = key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null;
+    if (isValid && view.isListed?.(name) !== false) names.push(name);
     if (names.length === CONCURRENT_READS) await readStates();
     if (++entries > SCHEDULES_LISTED_MAX || schedules.length > limit) break;
   }
