@@ -30,7 +30,6 @@ needs('chromium')('a user runs and sees only the schedules under its prefixes, w
 
   const page = await openPage(t, `${url}#/schedules`, { failedRequests: /403|503/ });
   await logIn(page, 'shop', PASSWORD);
-  await page.getByLabel('Prefix').selectOption('shop/');
   await page.getByText('Error: <b>no</b> reply').waitFor();
   await page.getByText('30 2 * * * Europe/Berlin').waitFor();
   t.is(await page.getByText('billing').count(), 0);
@@ -43,6 +42,11 @@ needs('chromium')('a user runs and sees only the schedules under its prefixes, w
   await page.goto(`${url}#/schedules/show?name=prices/import`);
   await page.getByText('Error: no file').waitFor();
   t.is(await page.getByRole('main').getByRole('button').count(), 0);
+  await page.getByText('needs the write permission for prices/import/').waitFor();
+  await page.getByRole('link', { name: 'All schedules' }).click();
+  await page.getByRole('link', { name: 'prices/import' }).waitFor();
+  await page.getByLabel('Prefix').selectOption('shop/');
+  await page.getByRole('link', { name: 'prices/import' }).waitFor({ state: 'detached' });
   await page.goto(`${url}#/schedules?prefix=b`);
   await page.getByText('KV_FORBIDDEN').waitFor();
 });
@@ -55,8 +59,18 @@ needs('chromium')(
     const [name, error] = ['billing & tax', 'Error: <img src=x> the bank rejected the batch '.padEnd(500, 'x')];
     await storeFailedSchedule(kv, name, error);
     const ignore = (): void => undefined;
-    kv.schedule('billing', YEARLY, ignore).catch(ignore);
-    const page = await openPage(t, `http://${address}/ui/#/schedules`);
+    const broken = { ...YEARLY, onError: ignore };
+    kv.schedule('billing', broken, () => Promise.reject(new Error('no invoice'))).catch(ignore);
+    const page = await openPage(t, `http://${address}/ui/`);
+    await page.getByRole('status').filter({ hasText: '1 schedule has failed.' }).getByRole('link').click();
+    const [table, names] = [page.getByRole('region', { name: 'Schedules' }), page.getByRole('rowheader')];
+    await names.nth(1).waitFor();
+    t.deepEqual(await names.allInnerTexts(), [name, 'billing']);
+    t.is(await table.evaluate((element) => element.scrollWidth - element.clientWidth), 0);
+    await kv.admin().runSchedule('billing');
+    await page.getByRole('row', { name: /^billing manual run failed failed .* Error: no invoice$/ }).waitFor();
+    await page.getByLabel('Search').fill('the BANK');
+    await names.nth(1).waitFor({ state: 'detached' });
     const confirm = async (button: string, text: RegExp): Promise<void> => {
       await page.getByRole('button', { name: `${button}…` }).click();
       const dialog = page.getByRole('dialog');

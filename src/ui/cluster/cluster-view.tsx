@@ -3,6 +3,7 @@
 import type { VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
 import type { NodeReport, Severity, WarningDocument } from '../../documents/status-json.ts';
+import { SchedulesNotice } from '../schedules/schedules-view.tsx';
 import { formatCount } from '../shared/format.ts';
 import { Badge, Card, Empty, ErrorNotice, Page, Properties, type Tone } from '../shared/page.tsx';
 import type { Route } from '../shared/route.ts';
@@ -35,6 +36,7 @@ export function ClusterView({ route }: { readonly route: Route }): VNode {
       {status.warnings.length > 0 && <Warnings warnings={status.warnings} />}
       {status.partitions !== null && (
         <>
+          {status.partitions.unavailable + status.partitions.lost === 0 && !status.isMapOutdated && <SchedulesNotice />}
           <NodeTable status={status} />
           {status.quotas && (
             <Card title="Quotas">

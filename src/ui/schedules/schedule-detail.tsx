@@ -107,7 +107,7 @@ function Summary({ schedule, onAction }: PartProps): VNode {
     State: <State schedule={schedule} />,
     Schedule: <UserText text={spec} />,
     [isPaused(schedule) ? 'Paused since' : 'Next run']: formatDate(pausedAtMs ?? nextAtMs),
-    ...(manual && { 'Last manual run': <Result result={manual.result} /> }),
+    ...(manual && { 'Last manual run': <Result {...manual} /> }),
   };
   return (
     <section class="card">
@@ -118,7 +118,12 @@ function Summary({ schedule, onAction }: PartProps): VNode {
           other run is in progress.
         </Notice>
       )}
-      {onAction && (
+      {onAction === null ? (
+        <p class="hint">
+          Pausing, resuming or running this schedule needs the write permission for{' '}
+          <UserText text={`${schedule.name}/`} />, which your user lacks.
+        </p>
+      ) : (
         <div class="actions">
           <button type="button" onClick={() => onAction({ kind: toggle })}>
             {ACTIONS[toggle].label}…
@@ -152,7 +157,7 @@ function Runs({ schedule: { runs }, onAction }: PartProps): VNode {
         <article key={`${run.scheduledAtMs} ${run.attempt} ${run.startedAtMs}`} class="schedule-run">
           <div class="heading">
             <strong>
-              {formatDate(run.scheduledAtMs)} <Result result={run.result} />
+              {formatDate(run.scheduledAtMs)} <Result {...run} />
             </strong>
             {onAction && isRepeatable(run) && (
               <button type="button" onClick={() => onAction({ kind: 'run', scheduledAtMs: run.scheduledAtMs })}>
