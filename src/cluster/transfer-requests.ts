@@ -75,7 +75,7 @@ export class TransferRequests {
 }
 
 /** Returns the slot of the member that should replace the current primary, or NO_MEMBER if the primary should stay. */
-function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: number): number {
+export function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: number): number {
   const { primary, target, isr } = partition;
   if (primary === NO_MEMBER || (primary === target[0] && severityOf(clusterMap, primary) === 0)) return NO_MEMBER;
   const isGood = (slot: number): boolean => {

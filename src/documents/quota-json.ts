@@ -1,6 +1,6 @@
 /** The use of a memory quota, as `GET /status`, `GET /usage` and `keyval usage` report it. */
 import * as v from 'valibot';
-import { count, type DocumentOf, text } from './schema.ts';
+import { count, type DocumentOf, flag, text } from './schema.ts';
 
 export const QUOTA_SCHEMAS = {
   Quota: v.object({
@@ -14,6 +14,8 @@ export const QUOTA_SCHEMAS = {
     /** The sum over the nodes since each has started, as is `rejectedWrites`. */
     evictedKeys: count,
     rejectedWrites: count,
+    /** Present if a node has rejected a write for this quota within the last minute. */
+    hasRecentRejection: v.exactOptional(flag),
   }),
 };
 

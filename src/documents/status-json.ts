@@ -101,7 +101,9 @@ const report = v.object({
   store: v.nullable(store),
   /** All keys that the node holds, as a primary or a backup. */
   heldKeys: count,
-  /** The keys, locks and waiters in the partitions of which the node is the primary. */
+  /** The number of partitions of which the node was the primary at the time of its report. */
+  primaries: count,
+  /** The keys, locks and waiters in those partitions. */
   keys: count,
   locks: count,
   waiters: count,
@@ -195,6 +197,7 @@ export const STATUS_SCHEMAS = {
     partitions: v.nullable(partitionCounts),
     /** The number of nodes whose state is `up` or `joining`. */
     nodesUp: count,
+    /** Ordered by address. */
     nodes: v.array(node),
     /** The quotas of the prefixes that the caller may read. Absent if there are none. */
     quotas: v.exactOptional(v.array(QUOTA_SCHEMAS.Quota)),

@@ -87,6 +87,8 @@ export class NodeContext {
   readonly backups: (PartitionBackup | null)[] = [];
   /** The partitions for which this node has been elected primary but has not yet started its epoch. */
   readonly elected: Set<number> = new Set();
+  /** For each partition, the time at which this node last began to hand over or take over its primary role as planned. */
+  readonly handOverBeganMs: Map<number, number> = new Map();
 
   readonly startedAtMs: number;
   /**

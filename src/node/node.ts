@@ -164,17 +164,18 @@ export class Node implements ControlHost, PeerHost {
 
   /** Returns the report on the placement, or null if there is nothing to report or this node is not the commander. */
   placementFacts(): PlacementFacts | null {
-    const { clusterMap, control } = this.context;
-    return control.isCommander && clusterMap !== null ? placementFacts(clusterMap, this.#duties.obstacle) : null;
+    const { clusterMap, control, ports } = this.context;
+    if (!control.isCommander || clusterMap === null) return null;
+    return placementFacts(clusterMap, this.#duties.obstacle, ports.clock.unixMs());
   }
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
-  obstacles(needsPrimary = true, isForBalancer = false): string[] {
+  obstacles(needsPrimary = true, isForBalancer = false, isForStatus = false): string[] {
     const { durability } = this.dataPlane;
     return [
       durability.notReadyReason(),
       ...this.memoryReport.copyObstacles(),
-      ...readiness(this.context, isForBalancer),
+      ...readiness(this.context, isForBalancer, isForStatus),
       needsPrimary ? noPartitionServed(this.context.clusterMap, durability) : null,
     ].filter((reason) => reason !== null);
   }

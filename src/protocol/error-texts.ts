@@ -61,9 +61,9 @@ export function catchingUpText(count: number): string {
   return `${counted(count, 'partition')} assigned to this node ${count === 1 ? 'is' : 'are'} not in sync yet`;
 }
 
-/** Returns true for the `obstacle` from `catchingUpText`, which is no reason to reject a write. */
+/** Returns true for the `obstacle` of a node whose replicas or store are catching up, which is no reason to reject a write. */
 export function isCatchingUp(obstacle: string): boolean {
-  return CATCHING_UP.test(obstacle);
+  return CATCHING_UP.test(obstacle) || obstacle.startsWith(STORE_CATCHING_UP_TEXT);
 }
 
 /** Returns the `obstacle` of a primary that rejects writes because `replica` is full. */
@@ -214,3 +214,6 @@ export function isQuotaText(message: string): boolean {
 export function prefixText(prefix: string): string {
   return prefix === '' ? 'the empty prefix (all keys without another quota)' : `the prefix '${printable(prefix)}'`;
 }
+
+/** The start of the reason of a node whose store has yet to be compared with its replicas. */
+export const STORE_CATCHING_UP_TEXT = 'the store of this node is not up to date yet';

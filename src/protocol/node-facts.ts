@@ -14,7 +14,7 @@ export interface SpreadMs {
 export interface PlacementFacts {
   /** True if the assignments span all zones and are even. Replicas may still be moving to their assigned nodes. */
   readonly isBalanced: boolean;
-  /** The number of partitions that are moving to other nodes. */
+  /** The number of partitions whose replicas or primary role are moving to other nodes. */
   readonly moving: number;
   /** The number of partitions that have a temporary replica in place of an absent node. */
   readonly withStandIns: number;
@@ -100,6 +100,8 @@ export interface QuotaFacts {
   readonly evictedKeys: number;
   /** The number of writes that the node has rejected for this quota with KV_OUT_OF_MEMORY since it started. */
   readonly rejectedWrites: number;
+  /** Present if the node has rejected a write for this quota within the last minute. */
+  readonly hasRecentRejection?: boolean;
 }
 
 /** The status of a node's gossip service. */

@@ -32,6 +32,7 @@ test.serial('GET /status has the quotas and warnings that the caller may read, a
     unevictableBytes: usedBytes,
     evictedKeys: 0,
     rejectedWrites: 1,
+    hasRecentRejection: true,
   });
   t.deepEqual(
     all.warnings.map(({ code }) => code),

@@ -40,6 +40,8 @@ interface Changes {
   readonly facts?: Partial<UpNode>;
   readonly summary?: Partial<ClusterSummary>;
   readonly leader?: string;
+  /** Replaces the nodes `a` and `b`. */
+  readonly others?: readonly SurveyedMember[];
   /** If true, `c` serves the request and has not rejoined the cluster after a restart. The others are unreachable. */
   readonly isRestartedAlone?: boolean;
 }
@@ -111,7 +113,7 @@ function statusOf(changes: Changes): StatusDocument {
     const members = [memberOf('a', gone), memberOf('b', gone), memberOf('c', { member: { state: 'joining' } })];
     return statusDocument({ ...base, address: 'c', control: { state: 'joining', waitsFor: '', leader: '' }, members });
   }
-  const members = [memberOf('a'), memberOf('b'), memberOf('c', changes)];
+  const members = [...(changes.others ?? [memberOf('a'), memberOf('b')]), memberOf('c', changes)];
   const control = { state: 'member', waitsFor: '', leader: changes.leader ?? 'a' } as const;
   return statusDocument({ ...base, address: 'a', control, members });
 }
@@ -130,6 +132,8 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
   ['critical', 'store-failing', { facts: { store: { ...STORE, failure: 'the disk is full' } } }],
   ['degraded', 'store-lag', { facts: { store: { ...STORE, lagMs: 60_000 } } }],
   ['degraded', 'store-unused', { facts: { store: { ...STORE, mode: 'off' } } }],
+  ['healthy', '', { member: { state: 'joining' }, facts: { isJoining: true, store: { ...STORE, mode: 'off' } } }],
+  ['critical', 'store-failing', { facts: { isJoining: true, store: { ...STORE, failure: 'the file is damaged' } } }],
   ['degraded', 'option-mismatch', { facts: { mismatches: [{ option: '--users', peer: 'a', effect: 'e', fix: 'f' }] } }],
   ['degraded', 'certificate-expiring', { facts: { certificate: { expiresAtMs: 1, expiresSoon: true } } }],
   [
@@ -162,11 +166,25 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
 ];
 
 for (const [level, codes, changes] of CASES)
-  test(`the cluster's health level is '${level}' if its warnings are [${codes}]`, (t) => {
+  test(`the cluster's health level is '${level}' if its warnings are [${codes}]${changes.facts?.isJoining ? ' while a node joins' : ''}`, (t) => {
     const status = statusOf(changes);
     t.deepEqual([status.health.level, status.warnings.map(({ code }) => code).join(' ')], [level, codes]);
     t.true(fits(status, description.components.schemas.Status));
   });
+
+test('the nodes are ordered by address, whenever they have joined', (t) => {
+  const { nodes } = statusOf({ member: { address: '10.0.0.1:6234', joinedAt: 9 } });
+  t.deepEqual(
+    nodes.map(({ address }) => address),
+    ['10.0.0.1:6234', 'a', 'b'],
+  );
+});
+
+test('a primary role that has moved to or from a node without a report is still counted', (t) => {
+  const early = memberOf('a', { member: { primaries: 2 }, facts: { mapVersion: 0 } });
+  const slow = memberOf('b', { member: { primaries: 0, facts: null } });
+  t.is(statusOf({ others: [early, slow] }).partitions?.writable, 3);
+});
 
 test('the reported number of tolerable node failures drops as soon as a node is unreachable', (t) => {
   const status = statusOf({ member: { state: 'unreachable', isReachable: false, facts: null } });

@@ -1,7 +1,8 @@
 /** The calculations behind the charts and the partition map. */
 import test from 'ava';
-import type { NodeDocument, PartitionDocument } from '../../src/documents/status-json.ts';
-import { extendHistory, HISTORY_MS, NO_HISTORY, type Sample } from '../../src/ui/cluster/history.ts';
+import type { NodeDocument, NodeReport, PartitionDocument } from '../../src/documents/status-json.ts';
+import { extendHistory, HISTORY_MS, hasAllPrimaries, NO_HISTORY, type Sample } from '../../src/ui/cluster/history.ts';
+import { problemOf } from '../../src/ui/cluster/quota-problem.ts';
 import { trackPlacements } from '../../src/ui/cluster/replica-roles.ts';
 
 function node(
@@ -33,6 +34,7 @@ function node(
       memory,
       store: null,
       heldKeys: 0,
+      primaries: 1,
       keys: 0,
       locks: 3,
       waiters: 0,
@@ -108,4 +110,21 @@ test('after a failover, the partition map highlights only the nodes whose role c
     d: 'catching-up',
   });
   t.deepEqual(Object.fromEntries(placement?.changedAtMs ?? []), { a: 2, b: 2, d: 2 });
+});
+
+test('the totals count as incomplete if a partition is in no report, although the cluster map has its primary', (t) => {
+  const partitions = { total: 2, writable: 2, underReplicated: 0, unavailable: 0, lost: 0 };
+  const [a, b] = [node('a', 0, 0), node('b', 0, 0)];
+  t.true(hasAllPrimaries({ nodes: [a, b], partitions }));
+  t.false(hasAllPrimaries({ nodes: [a, { ...b, report: { ...(b.report as NodeReport), primaries: 0 } }], partitions }));
+});
+
+test('a quota gets a badge if it rejects writes or soon will, but not for keys that it can evict', (t) => {
+  const quota = { prefix: '', node: 'a', quotaBytes: 100, usedBytes: 99, evictedKeys: 0, rejectedWrites: 7 };
+  const labelOf = (unevictableBytes: number, hasRecentRejection = false): string | undefined =>
+    problemOf({ ...quota, unevictableBytes, hasRecentRejection })?.label;
+  t.deepEqual(
+    [labelOf(0), labelOf(84), labelOf(85), labelOf(99), labelOf(50, true)],
+    [undefined, undefined, 'nearly full', 'full', 'writes rejected'],
+  );
 });

@@ -21,6 +21,9 @@ needs('chromium')(
     await page.getByRole('row', { name: '<b>private</b>\\n 922 KiB of 1 MiB' }).waitFor();
     await page.getByRole('row', { name: 'All other keys 0 B of 1 MiB' }).waitFor();
     await page.getByText('90 % of the quota of the prefix "<b>private</b>\\n"').waitFor();
+    await page.getByRole('row', { name: '90% nearly full' }).waitFor();
+    await t.throwsAsync(kv.put('shop/large', 'x'.repeat(600_000)), { code: 'KV_OUT_OF_MEMORY' });
+    await page.getByRole('row', { name: 'shop/ 512 KiB of 1 MiB 50% writes rejected' }).waitFor();
     await page.setViewportSize({ width: 375, height: 800 });
     t.deepEqual(await accessibilityProblems(page), []);
     t.false(await scrollsSideways(page));

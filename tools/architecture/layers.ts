@@ -253,6 +253,7 @@ export const layers: readonly Layer[] = [
       'base/packed-preview.ts',
       'base/printable.ts',
       'base/quantities.ts',
+      'base/quota-shares.ts',
       'base/raw-text.ts',
       'base/arrays.ts',
     ],

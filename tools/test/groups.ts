@@ -24,6 +24,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/package/deb.slow.test.ts', // Beside other files, lintian can exceed its time limit.
   'test/tools/package/published-nodes.slow.test.ts',
   'test/tools/upgrade-from-newest-release.slow.test.ts',
+  'test/ui/health.slow.test.ts', // A starved node would fail over, which is critical.
 ];
 /** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
 export const CONCURRENT_FILES: readonly string[] = [

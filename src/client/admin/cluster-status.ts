@@ -22,9 +22,14 @@ import type {
   WorkerFacts,
 } from '../../protocol/node-facts.ts';
 import { PING, STAT } from '../../protocol/opcode.ts';
+import { delay } from '../../waiting.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Bounds, NO_PARTITION, nodesOf, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+
+/** How long, and at which interval, the nodes are queried again while their reports do not fit together. */
+const REQUERY_MS_MAX = 500;
+const REQUERY_PAUSE_MS = 20;
 
 /** The result of pinging one node. */
 export interface PingResult {
@@ -127,6 +132,10 @@ export interface NodeFacts {
   readonly connections: number;
   /** The memory used by all connections for buffers and in-flight requests and replies, in bytes. */
   readonly connectionBytes: number;
+  /** Present until the cluster has admitted the node. */
+  readonly isJoining?: boolean;
+  /** @internal The version of the cluster map from which the node has its roles. */
+  readonly mapVersion?: number;
   /** The node's partition counts. */
   readonly partitions: {
     /** The number of partitions in the cluster. */
@@ -135,7 +144,7 @@ export interface NodeFacts {
     readonly primary: number;
     /** The number of partitions of which this node is a backup. */
     readonly backup: number;
-    /** The number of partitions of which this node is the primary and that currently accept writes. */
+    /** The number of partitions of which this node is the primary and that accept writes, also during a planned hand-over. */
     readonly serving: number;
   };
   /** The reason why one of the node's partitions currently rejects writes, or null if all accept writes. */
@@ -207,8 +216,28 @@ export function pingNodes(dispatcher: Dispatcher, bounds: Bounds, endpoint?: str
 }
 
 export async function clusterStatus(dispatcher: Dispatcher, cluster: string, bounds: Bounds): Promise<ClusterStatus> {
-  const nodes = await Promise.all(nodesOf(dispatcher).map((link) => nodeStatus(dispatcher, link, bounds)));
-  return { cluster, nodes };
+  const query = (): Promise<NodeStatus[]> =>
+    Promise.all(nodesOf(dispatcher).map((link) => nodeStatus(dispatcher, link, bounds)));
+  return { cluster, nodes: await queryUntilConsistent(dispatcher.ports, query, bounds.deadlineMs) };
+}
+
+/**
+ * @internal Returns the nodes' reports from `query`. A partition is in no report or in two if it changes its primary
+ * between them, so the query is repeated while that may be the case, for a limited time.
+ */
+export async function queryUntilConsistent<T extends NodeStatus>(
+  { clock, timers }: Pick<Dispatcher['ports'], 'clock' | 'timers'>,
+  query: () => Promise<T[]>,
+  deadlineMs: number = Infinity,
+): Promise<T[]> {
+  const untilMs = clock.monotonicMs() + Math.min(REQUERY_MS_MAX, (deadlineMs - clock.monotonicMs()) / 4);
+  for (; ; await delay(timers, REQUERY_PAUSE_MS)) {
+    const nodes = await query();
+    const members = nodes.flatMap((node: NodeStatus) => (node.state === 'up' && !node.isJoining ? node : []));
+    const primaries = members.reduce((sum, { partitions }) => sum + partitions.primary, 0);
+    const hasOneMap = new Set(members.flatMap(({ mapVersion }) => mapVersion ?? [])).size <= 1;
+    if (hasOneMap || primaries === members[0]?.partitions.total || clock.monotonicMs() >= untilMs) return nodes;
+  }
 }
 
 /** Queries one node. A node that does not reply within `bounds` is returned as `down`. */

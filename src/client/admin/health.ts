@@ -42,13 +42,13 @@ export function countPartitions(found: ClusterStatus): { total: number; serving:
  * replica if one of `nodes` reports an uneven placement, because the warnings then name the remedy.
  */
 export function obstacleText(
-  { endpoint, obstacle }: Pick<UpNode, 'endpoint' | 'obstacle'>,
+  { endpoint, obstacle, isJoining }: Pick<UpNode, 'endpoint' | 'obstacle' | 'isJoining'>,
   nodes: readonly UpNode[] = [],
 ): string | null {
   if (obstacle === null) return null;
   const reason = nodes.some(({ placement }) => placement?.overloaded.length) ? parseObstacle(obstacle) : undefined;
   const text = reason?.kind === 'full-replica' ? reason.problem : obstacle;
-  return `${endpoint} ${isCatchingUp(obstacle) ? 'is catching up' : 'rejects some writes'}: ${text}`;
+  return `${endpoint} ${isJoining ? 'is joining' : isCatchingUp(obstacle) ? 'is catching up' : 'rejects some writes'}: ${text}`;
 }
 
 export interface OptionProblem {

@@ -46,7 +46,8 @@ export function withUse(policy: Policy, nodes: readonly UpNode[]): PolicyInfo {
   if (fullest === undefined || policy.quotaBytes === undefined) return policy;
   const evictedKeys = uses.reduce((sum, use) => sum + use.evictedKeys, 0);
   const rejectedWrites = uses.reduce((sum, use) => sum + use.rejectedWrites, 0);
-  return { ...policy, use: { ...fullest, evictedKeys, rejectedWrites } };
+  const recent = uses.some((use) => use.hasRecentRejection) && { hasRecentRejection: true };
+  return { ...policy, use: { ...fullest, evictedKeys, rejectedWrites, ...recent } };
 }
 
 export function findPolicyWarnings(policies: readonly Policy[], nodes: readonly UpNode[]): string[] {

@@ -4,6 +4,7 @@
  */
 
 import { counted } from '../../base/counted.ts';
+import { QUOTA_NEARLY_FULL_SHARE } from '../../base/quota-shares.ts';
 import {
   criticalZoneText,
   EXCESS_WRITES_FIX,
@@ -32,8 +33,6 @@ import { placementFindings, reliefFor } from './placement-warnings.ts';
 
 /** A store whose oldest unwritten change is older than this is reported as lagging. */
 const STORE_LAG_MS = 10_000;
-/** A quota is reported as nearly full when unevictable keys take this share of it. */
-const QUOTA_WARNING_SHARE = 0.85;
 const SEVERITY_ORDER: readonly Severity[] = ['critical', 'warning', 'info'];
 
 export const FREE_MEMORY =
@@ -138,7 +137,7 @@ function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
         share: unevictableBytes / quotaBytes,
       })),
     )
-    .filter(({ share }) => share >= QUOTA_WARNING_SHARE);
+    .filter(({ share }) => share >= QUOTA_NEARLY_FULL_SHARE);
   const action =
     'Delete keys with that prefix, or raise its quota with `keyval policy set PREFIX quota=SIZE`. `keyval usage PREFIX` shows what fills it, except the previous values of a history, which count too. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
   return [...Map.groupBy(nearlyFull, ({ prefix }) => prefix).values()].map((group) => {
@@ -211,6 +210,7 @@ function storeWarnings(facts: UpNode): WarningDocument[] {
       `${endpoint} cannot use its store: ${store.failure}.`,
       'Repair the database or its disk. Do not stop all nodes until the store has caught up.',
     );
+  else if (facts.isJoining) return [];
   else if (store.mode === 'off' || store.pendingSwitch !== undefined)
     add(
       'store-unused',

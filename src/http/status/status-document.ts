@@ -35,10 +35,20 @@ export function statusDocument(survey: Survey, caller?: User): StatusDocument {
     health: healthOf(survey, warnings),
     partitions: summary && partitionCounts(summary, members),
     nodesUp: countNodesUp(members),
-    nodes: members.map((member) => nodeDocument(member, summary)),
+    nodes: members.map((member) => nodeDocument(member, summary)).sort(compareAddresses),
     ...(quotas.length > 0 && { quotas }),
     warnings,
   };
+}
+
+/** Orders the nodes by address, because the order in which they joined changes with every restart. */
+function compareAddresses(one: NodeDocument, other: NodeDocument): number {
+  return one.address.localeCompare(other.address, 'en', { numeric: true });
+}
+
+/** Returns true if a member is up, or has been admitted and only has yet to learn that. */
+function isPresent({ state, facts, incarnation }: SurveyedMember): boolean {
+  return state === 'up' || (state === 'joining' && facts?.isJoining === true && facts.incarnation === incarnation);
 }
 
 function healthOf({ control, summary, members }: Survey, warnings: readonly WarningDocument[]): HealthDocument {
@@ -55,7 +65,7 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
 
   const { total, writable } = partitionCounts(summary, members);
   const has = (severity: Severity): boolean => warnings.some((one) => one.severity === severity);
-  const isComplete = members.every(({ state }) => state === 'up');
+  const isComplete = members.every(isPresent);
   const level =
     writable < total || has('critical') ? 'critical' : !isComplete || has('warning') ? 'degraded' : 'healthy';
   const up = countNodesUp(members);
@@ -71,7 +81,7 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
   if (control.leader === '') return { level, summary: `${state} A commander is being elected.`, ...unknown };
 
   // The cluster map does not include the failures that only this node has noticed so far.
-  const unrecorded = members.filter(({ health, state }) => health === 'up' && state !== 'up').length;
+  const unrecorded = members.filter((member) => member.health === 'up' && !isPresent(member)).length;
   const goesOnWithout = Math.max(0, summary.goesOnWithout - unrecorded);
   const canLose = Math.max(0, summary.canLose - unrecorded);
   const tolerance = writable < total ? dataLossText(canLose) : toleranceText(goesOnWithout, canLose, summary, members);
@@ -129,13 +139,20 @@ function shareText(count: number, total: number, noun: string): string {
   return `${count} of ${counted(total, noun)}`;
 }
 
-function partitionCounts({ partitions }: ClusterSummary, members: readonly SurveyedMember[]): PartitionCounts {
+function partitionCounts(
+  { partitions, bookVersion }: ClusterSummary,
+  members: readonly SurveyedMember[],
+): PartitionCounts {
   const { total, ok, incomplete, belowMin, withoutPrimary, lost } = partitions;
   // A primary that sends heartbeats but is slow to report is assumed to accept writes.
-  const serving = members.reduce(
-    (sum, { facts, isReachable, primaries }) => sum + (facts?.partitions.serving ?? (isReachable ? primaries : 0)),
-    0,
-  );
+  const hasSlowMember = members.some(({ facts, isReachable }) => facts === null && isReachable);
+  const servingOf = ({ facts, isReachable, primaries }: SurveyedMember): number => {
+    if (facts === null) return isReachable ? primaries : 0;
+    // Its share comes from this node's map, so the others' shares must too if roles have moved since their reports.
+    const isOutdated = hasSlowMember && (facts.mapVersion ?? bookVersion) !== bookVersion;
+    return Math.max(0, facts.partitions.serving + (isOutdated ? primaries - facts.partitions.primary : 0));
+  };
+  const serving = members.reduce((sum, member) => sum + servingOf(member), 0);
   const writable = Math.min(serving, ok + incomplete);
   return { total, writable, underReplicated: incomplete, unavailable: belowMin + withoutPrimary, lost };
 }
@@ -174,6 +191,7 @@ function reportOf(facts: UpNode): NodeReport {
     },
     store: store === undefined ? null : { mode: store.mode, lagMs: store.lagMs, failure: store.failure },
     heldKeys,
+    primaries: facts.partitions.primary,
     keys,
     locks,
     waiters,

@@ -3,7 +3,7 @@
  * needs no majority, does not query members whose heartbeats have stopped, and waits only briefly for the others.
  */
 
-import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cluster-status.ts';
+import { type NodeFacts, nodeStatus as queryStatus, queryUntilConsistent } from '../../client/admin/cluster-status.ts';
 import type { UpNode } from '../../client/admin/health.ts';
 import type { NodeDocument } from '../../documents/status-json.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -67,15 +67,17 @@ async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
   const { settings, ports, peers } = node.context;
   for (const peer of peers) peer.isInUse = true;
   const reachable = (): string[] => peers.filter((peer) => peer.healthy && !peer.forgotten).map(({ name }) => name);
-  const others = node.clusterMap?.members.flatMap((member) => member?.address ?? []) ?? [];
-  const queried = new Set(reachable());
-  const replies = await queryMembers(
-    node,
-    clients,
-    others.filter((address) => queried.has(address)),
-  );
-  const own = { endpoint: node.address, state: 'up', ...(nodeStatus(node) as unknown as NodeFacts) } as const;
-  const facts = new Map([...replies, own].map((reply) => [reply.endpoint, reply]));
+  const reports = await queryUntilConsistent(ports, async (): Promise<UpNode[]> => {
+    const others = node.clusterMap?.members.flatMap((member) => member?.address ?? []) ?? [];
+    const queried = new Set(reachable());
+    const replies = await queryMembers(
+      node,
+      clients,
+      others.filter((address) => queried.has(address)),
+    );
+    return [...replies, { endpoint: node.address, state: 'up', ...(nodeStatus(node) as unknown as NodeFacts) }];
+  });
+  const facts = new Map(reports.map((reply) => [reply.endpoint, reply]));
 
   const control = node.controlStatus();
   const known = node.clusterMap && summaryOfMap(node.clusterMap, control);
@@ -101,7 +103,7 @@ function stateOf(
   isReachable: boolean,
   facts: UpNode | null,
 ): NodeDocument['state'] {
-  if (facts !== null && facts.incarnation !== incarnation) return 'joining';
+  if (facts !== null && (facts.incarnation !== incarnation || (facts.isJoining && health === 'up'))) return 'joining';
   return health === 'up' && !isReachable ? 'unreachable' : health;
 }
 

@@ -14,6 +14,7 @@ import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { clusterSummary } from './cluster-facts.ts';
 import { findNearlyFullCollections } from './collection-sizes.ts';
+import { isInHandOver } from './readiness.ts';
 
 const DISK_GAUGES = [
   ['keyval_disk_free_bytes', 'Free space on the disk of the state directory or the SQLite store.', 'freeBytes'],
@@ -396,7 +397,7 @@ function writeReplicationMetrics(out: Exposition, node: Node): void {
   out.gauge(
     'keyval_partitions_unwritable',
     'Partitions for which this node is primary but cannot accept writes.',
-    sum(node, ({ writable, replica }) => !writable || Boolean(replica.gate?.stall)),
+    sum(node, ({ id, writable, replica }) => !(writable || isInHandOver(context, id)) || Boolean(replica.gate?.stall)),
   );
   out.gauge(
     'keyval_partitions_without_lease',

@@ -14,6 +14,17 @@ import type { Durability } from '../durable/durability.ts';
 
 /** The commander is considered missing after this long without contact, which is longer than an election takes. */
 const NO_COMMANDER_MS = 3000;
+/** The time after which a primary has completed, cancelled or withdrawn a hand-over, unless something has failed. */
+const HAND_OVER_MS_MAX = 3000;
+
+/**
+ * Returns true if this node is handing over or taking over the primary role of `partition` as planned. Requests then
+ * wait and do not fail. It returns false during a failover, and for a hand-over that is stuck.
+ */
+export function isInHandOver({ handOverBeganMs, primaries, elected, nowMs }: NodeContext, partition: number): boolean {
+  const isWaiting = primaries[partition]?.starting ?? elected.has(partition);
+  return isWaiting && nowMs - (handOverBeganMs.get(partition) ?? -Infinity) < HAND_OVER_MS_MAX;
+}
 
 /**
  * Returns true if this node has had no contact with a commander for longer than an election takes. Its cluster map
@@ -62,8 +73,9 @@ function rolesOf(clusterMap: ClusterMap, self: number): Roles {
 /**
  * Returns the reasons in the node's own state why it is not ready, or an empty array if there are none.
  * @param isForBalancer True for `/readyz?healthy`, which counts a sickness, but not a take-over that requests wait for.
+ * @param isForStatus True for the status, which does not count a planned hand-over.
  */
-export function readiness(context: NodeContext, isForBalancer = false): string[] {
+export function readiness(context: NodeContext, isForBalancer = false, isForStatus = false): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
@@ -76,7 +88,9 @@ export function readiness(context: NodeContext, isForBalancer = false): string[]
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
   if (behind > 0) reasons.push(catchingUpText(behind));
-  const stuck = own.find((id) => !(primaries[id]?.writable || (isForBalancer && primaries[id]?.starting)));
+  const isExcused = (id: number): boolean =>
+    (isForBalancer && primaries[id]?.starting) || (isForStatus && isInHandOver(context, id));
+  const stuck = own.find((id) => !(primaries[id]?.writable || isExcused(id)));
   if (stuck !== undefined) {
     reasons.push(
       primaries[stuck]?.blockingReason() ?? `partition ${stuck}: this node has not taken over as primary yet`,

@@ -10,17 +10,19 @@ import { type LockWaitStats, WAIT_BUCKETS_MS } from '../locks/lock-waits.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { findNearlyFullCollections } from './collection-sizes.ts';
-import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
+import { isInHandOver, partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
 /** Returns the node's status. If `user` is given, key names are included only if that user may read them. */
 export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
   const { context, connections } = node;
   const { settings, ports, control } = context;
   const primaries = context.primaries.filter((partition) => partition !== null);
+  const takeOvers = [...context.elected].filter((id) => isInHandOver(context, id));
   const backups = context.backups.filter((partition) => partition !== null);
   const { certificate } = ports;
   const usage = ports.processFacts();
   const store = node.dataPlane.durability.status();
+  const { isJoining } = node.dataPlane.durability;
   const { pendingDefault } = node.dataPlane.durability.selection;
   const disks = ports.diskFacts?.() ?? [];
   const gossip = node.gossip?.facts();
@@ -49,7 +51,8 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(store === null
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
-    ...(pendingDefault !== null && { notDurableBecause: pendingDefault }),
+    ...(isJoining && { isJoining }),
+    ...(pendingDefault !== null && !isJoining && { notDurableBecause: pendingDefault }),
     ...(hot.length === 0 ? {} : { hot }),
     ...(stuckLocks.length === 0 ? {} : { stuckLocks }),
     ...(quotas?.length && { quotas }),
@@ -69,15 +72,16 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(node.requestStats.redis.rejections > 0 && { redisRejections: node.requestStats.redis.rejections }),
     counters: node.counters(),
     workers: ports.workers.stats,
-    ...dataCounts(node, primaries),
+    ...dataCounts(node, primaries, takeOvers),
     clients: connections.clients,
     connections: connections.clientConnections,
     connectionBytes: connections.memoryBytes,
+    mapVersion: context.clusterMap?.version ?? 0,
     partitions: {
       total: context.partitionCount,
-      primary: primaries.length,
+      primary: primaries.length + takeOvers.length,
       backup: backups.length,
-      serving: primaries.filter((partition) => acceptsWrites(node, partition)).length,
+      serving: primaries.filter((partition) => acceptsWrites(node, partition)).length + takeOvers.length,
     },
     obstacle: firstBlockingReason(node, primaries),
     members: context.table.members.filter((address) => address !== ''),
@@ -115,33 +119,39 @@ function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes:
   };
 }
 
-function dataCounts({ context, dataPlane }: Node, primaries: readonly PartitionPrimary[]): object {
+function dataCounts(
+  { context, dataPlane }: Node,
+  primaries: readonly PartitionPrimary[],
+  takeOvers: readonly number[],
+): object {
+  const owned = [...primaries, ...takeOvers.flatMap((id) => context.replicas[id] ?? [])];
   return {
-    keys: sum(primaries, ({ state }) => state.keys.size),
+    keys: sum(owned, ({ state }) => state.keys.size),
     heldKeys: sum(context.replicas, (replica) => replica?.state.keys.size ?? 0),
-    ephemeralKeys: sum(primaries, ({ state }) => state.keys.ephemeralCount),
+    ephemeralKeys: sum(owned, ({ state }) => state.keys.ephemeralCount),
     watches: {
       polls: dataPlane.polls.size,
       feeds: sum(primaries, ({ state }) => state.feeds.size),
       bufferBytes: context.feedBudget.bytes,
     },
-    locks: sum(primaries, ({ state }) => state.locks.size),
-    waiters: sum(primaries, ({ state }) => state.locks.waiting),
+    locks: sum(owned, ({ state }) => state.locks.size),
+    waiters: sum(owned, ({ state }) => state.locks.waiting),
     deadlocks: dataPlane.deadlocks.ended,
-    sessions: sum(primaries, ({ state }) => state.attachments.size),
+    sessions: sum(owned, ({ state }) => state.attachments.size),
   };
 }
 
 function acceptsWrites({ context, memoryReport }: Node, partition: PartitionPrimary): boolean {
-  const isBlocked = !partition.writable || waitsForLostBackup(context, partition.id) || partition.replica.gate?.stall;
+  const isClosed = !partition.writable && !isInHandOver(context, partition.id);
+  const isBlocked = isClosed || waitsForLostBackup(context, partition.id) || partition.replica.gate?.stall;
   return !isBlocked && memoryReport.writeObstacle(partition) === null;
 }
 
 function firstBlockingReason(node: Node, primaries: readonly PartitionPrimary[]): string | null {
   return (
-    primaries.find(({ writable }) => !writable)?.blockingReason() ??
+    primaries.find(({ id, writable }) => !writable && !isInHandOver(node.context, id))?.blockingReason() ??
     primaries.flatMap(({ replica }) => replica.gate?.stall ?? [])[0] ??
-    node.obstacles()[0] ??
+    node.obstacles(true, false, true)[0] ??
     partitionWithoutPrimary(node.context.clusterMap, node.dataPlane.durability) ??
     primaries.flatMap((partition) => node.memoryReport.writeObstacle(partition) ?? [])[0] ??
     null

@@ -20,6 +20,7 @@ import { choiceText, isSameChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
 import type { ChangeFlag } from '../../keyspace/change-tracker.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
+import { STORE_CATCHING_UP_TEXT } from '../../protocol/error-texts.ts';
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Partitions } from '../partition/partitions.ts';
@@ -488,6 +489,13 @@ export class Durability implements Flushable {
     return this.#obstacles.get(partition) ?? { why: 'it is about to be loaded from the store', needsOperator: false };
   }
 
+  /** True until the cluster has admitted this run of the node, and the node has applied the cluster map up to there. */
+  get isJoining(): boolean {
+    const { clusterMap, members } = this.#context;
+    if (clusterMap === null || members.self === NO_MEMBER) return true;
+    return this.#isStandby && canStore(clusterMap, this.selection.choice);
+  }
+
   /**
    * Returns the store-related reason why this node is not ready after its start, such as partitions that are still
    * being loaded. Returns null if there is none.
@@ -496,8 +504,7 @@ export class Durability implements Flushable {
     const { clusterMap, elected, members } = this.#context;
     const { selection } = this;
     if (clusterMap === null || members.self === NO_MEMBER) return null;
-    if (this.#isStandby && canStore(clusterMap, selection.choice))
-      return 'this node is waiting for the commander to admit it as a data member';
+    if (this.isJoining) return 'this node is waiting for the commander to admit it as a data member';
     if (this.#own === null) return this.#missingStoreReason();
     if (selection.awaitsFirstStore)
       return `the cluster's store is not active yet: ${this.#failure ?? selection.pendingDefault}`;
@@ -538,7 +545,7 @@ export class Durability implements Flushable {
     const own = this.#activeStore;
     if (!this.isThrough || own?.session.store.kind !== 'local' || own.session.failure !== null) return null;
     const count = this.durablePartitions.filter((partition) => own.writer.awaitsFirstComparison(partition)).length;
-    return count === 0 ? null : `the store of this node is not up to date yet for ${counted(count, 'partition')}`;
+    return count === 0 ? null : `${STORE_CATCHING_UP_TEXT} for ${counted(count, 'partition')}`;
   }
 
   /**
@@ -546,7 +553,7 @@ export class Durability implements Flushable {
    * and this node has not named one.
    */
   status(): StoreFacts | null {
-    const { clusterMap, settings } = this.#context;
+    const { clusterMap, settings, members } = this.#context;
     const own = this.#own;
     if (settings.isWitness || (clusterMap?.store === undefined && (own === null || settings.isDefaultStore)))
       return null;
@@ -576,7 +583,8 @@ export class Durability implements Flushable {
       ...(excessWrites && { excessWrites }),
       refusedRows: refused.length,
       refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => displayKey(key)),
-      failure: this.selection.failure ?? this.#configurationProblem,
+      // Until the node is a member, its cluster map may be from before the cluster activated its store.
+      failure: this.selection.failure ?? (members.self === NO_MEMBER ? null : this.#configurationProblem),
     };
   }
 }

@@ -28,6 +28,15 @@ export interface PartitionsHost {
   configured(partition: number): void;
 }
 
+/** Returns true if the previous primary has given up its role, and has not failed, restarted or been ousted. */
+function wasHandedOver(entry: MapPartition, old: MapPartition, clusterMap: ClusterMap, before: ClusterMap): boolean {
+  const previous = before.members[old.primary];
+  // The last hand-over of a member that is being removed can also end its membership.
+  const current = clusterMap.members[old.primary] ?? previous;
+  if (!previous || !current || entry.eligible.includes(old.primary)) return false;
+  return current.health !== 'down' && current.incarnation === previous.incarnation;
+}
+
 export class Partitions {
   /**
    * Counts how often a new primary had to wait for a previous primary's lease, and how often a backup's log was
@@ -78,6 +87,11 @@ export class Partitions {
       if (entry === old && !others) continue;
       this.#previousLeases.changed(partition, entry, old, clusterMap, before);
       this.#restartWaits.changed(partition, entry, old);
+      if (entry.primary === members.self && old !== null && old.epoch !== entry.epoch) {
+        if (wasHandedOver(entry, old, clusterMap, before as ClusterMap))
+          this.#context.handOverBeganMs.set(partition, this.#context.nowMs);
+        else this.#context.handOverBeganMs.delete(partition);
+      }
       this.#configure(partition, entry);
     }
   }

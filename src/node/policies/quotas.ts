@@ -22,6 +22,8 @@ const RESERVE_SHARE = 1.1;
 const ROUND_KEYS_MAX = 2048;
 /** How long memory is set aside for a delayed write. It is longer than a client's pause between two attempts. */
 const DEMAND_MS = 2000;
+/** How long the status reports a rejected write as recent. */
+const RECENT_MS = 60_000;
 
 export type QuotaPolicy = Policy & { readonly quotaBytes: number };
 export type Eviction = Pick<Evictor, 'isOn' | 'uses'>;
@@ -40,6 +42,7 @@ export class Quotas implements LedgerSums {
   readonly #demandUntilMs: Float64Array;
   /** The last time at which the use was closer to the level of eviction than to the limit. */
   readonly #relievedAtMs: Float64Array;
+  readonly #rejectedAtMs: Float64Array;
 
   /** Starts counting. The counters of a prefix continue those of the `previous` quotas. */
   constructor(context: NodeContext, eviction: Eviction, policies: readonly QuotaPolicy[], previous: Quotas | null) {
@@ -56,6 +59,7 @@ export class Quotas implements LedgerSums {
     this.#demandBytes = new Float64Array(names.length);
     this.#demandUntilMs = new Float64Array(names.length);
     this.#relievedAtMs = new Float64Array(names.length).fill(context.nowMs);
+    this.#rejectedAtMs = new Float64Array(names.length).fill(-Infinity);
   }
 
   facts(): QuotaFacts[] {
@@ -67,6 +71,7 @@ export class Quotas implements LedgerSums {
       unevictableBytes: Math.round(this.#unevictableBytes(quota)),
       evictedKeys: this.evictedKeys[quota] as number,
       rejectedWrites: this.rejectedWrites[quota] as number,
+      ...(this.#context.nowMs - (this.#rejectedAtMs[quota] as number) < RECENT_MS && { hasRecentRejection: true }),
     }));
   }
 
@@ -128,6 +133,7 @@ export class Quotas implements LedgerSums {
   /** Counts a write that has failed for good, and frees the memory that an earlier attempt of it has set aside. */
   onRejected(quota: number, growth: WriteGrowth): void {
     addAt(this.rejectedWrites, quota, 1);
+    this.#rejectedAtMs[quota] = this.#context.nowMs;
     if (growth.net[quota] === this.#demandBytes[quota]) this.#demandBytes[quota] = 0;
   }
 

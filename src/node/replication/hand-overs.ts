@@ -83,6 +83,7 @@ export class HandOvers {
     }
     partition.closedFor = REASON;
     const { nowMs } = this.#context;
+    this.#context.handOverBeganMs.set(id, nowMs);
     this.#active.set(id, { partition, to, beganMs: nowMs, version: -1, proposedMs: 0, sentMs: 0 });
     this.#advance(id);
     return null;

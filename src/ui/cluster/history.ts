@@ -86,8 +86,8 @@ export function extendHistory(history: History, status: Status, atMs: number): H
 
 /** Returns true if every partition's primary has reported. Otherwise the totals of keys and locks are incomplete. */
 export function hasAllPrimaries({ nodes, partitions }: Status): boolean {
-  const reporting = nodes.filter(({ report, state }) => report !== null && state !== 'joining');
-  return sumOf(reporting, (node) => node.partitions.primary) === partitions?.total;
+  // The reports have their own counts, because a primary role can move between a report and the cluster map.
+  return sumOf(nodes, ({ report }) => report?.primaries ?? 0) === partitions?.total;
 }
 
 function intervalOf(previous: NodeReport | undefined, current: NodeReport): Interval | null {
