@@ -555,6 +555,8 @@ export type ErrorReason =
   | { readonly kind: 'http-server' }
   /** The node at `original` has this node's identity (H37). It is not serving while it starts or stops. */
   | { readonly kind: 'same-identity'; readonly original: string; readonly isServing: boolean }
+  /** The process at `successor` has taken over this process's node ID or address (H37). */
+  | { readonly kind: 'replaced'; readonly successor: string }
   /** The state directory is marked as a clone (H37). */
   | { readonly kind: 'clone' }
   /** An operator has removed this node from the cluster (H12). */

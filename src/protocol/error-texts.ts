@@ -23,6 +23,7 @@ const CATCHING_UP = /^\d+ partitions? assigned to this node /;
 const OLD_PEER = ' supports only protocol version ';
 const OLD_CALLER = 'upgrade the caller';
 const ORIGINAL_STATE = /; the node at (\S+) is (serving|starting or stopping)$/;
+const SUCCESSOR = / was replaced by a newer process at (\S+); /;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
 /** The start of the message for a login with a wrong cluster secret. */
@@ -99,6 +100,11 @@ export function sameIdentityText(address: string, original: string, isServing: b
   return `${problem}; the node at ${original} is ${isServing ? 'serving' : 'starting or stopping'}`;
 }
 
+/** Returns the rejection of a login by a process that was a member until the process at `successor` took over. */
+export function replacedText(address: string, successor: string): string {
+  return `the process at ${address} was replaced by a newer process at ${successor}; stop the old one and disable its service`;
+}
+
 /** Returns the rejection of a node whose protocol version is below the cluster version. */
 export function oldPeerText(address: string, version: number, clusterVersion: number): string {
   return `${address}${OLD_PEER}${version}, but the cluster requires version ${clusterVersion}; upgrade that node`;
@@ -162,6 +168,8 @@ function parseQuota(message: string): ErrorReason | undefined {
 }
 
 function parseSameIdentity(message: string): ErrorReason | undefined {
+  const successor = SUCCESSOR.exec(message)?.[1];
+  if (successor !== undefined) return { kind: 'replaced', successor };
   const [, original, state] = ORIGINAL_STATE.exec(message) ?? [];
   if (original === undefined) return undefined;
   return { kind: 'same-identity', original, isServing: state === 'serving' };

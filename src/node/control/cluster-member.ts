@@ -9,7 +9,7 @@ import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import { type Command, isPartitionCommand, type PartitionCommand } from '../../cluster/commands.ts';
-import { allMembers } from '../../cluster/electorate.ts';
+import { allMembers, memberAt, memberOf } from '../../cluster/electorate.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { isTooOld } from '../../cluster/old-versions.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
@@ -134,6 +134,14 @@ export class ClusterMember {
   /** True if this process was in the cluster map and has since been removed or replaced. */
   get wasEvicted(): boolean {
     return this.#joining.wasEvicted(this.clusterMap);
+  }
+
+  /** Returns the address of the member that has replaced this earlier member process, or null if none has (H37). */
+  successorOf(id: NodeId, incarnation: string, address: string): string | null {
+    const { clusterMap } = this;
+    const member = clusterMap && (memberOf(clusterMap, id) ?? memberAt(clusterMap, address));
+    if (member === null || member.incarnation === incarnation) return null;
+    return member.former === incarnation || this.#joinRequests.isPrevious(incarnation) ? member.address : null;
   }
 
   /**

@@ -7,6 +7,7 @@
  *     state directory of an existing member ───────────────────────────┘
  */
 
+import { hexOf } from '../../base/bytes.ts';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { formatStoreMerge } from '../../base/merge-delay.ts';
 import { origins } from '../../base/origins.ts';
@@ -201,13 +202,19 @@ export class ControlPlane {
   }
 
   /**
-   * Leaves the cluster, records durably that this node is a clone of `original`, and then fails (H37). It has no effect
-   * during a write to the state directory, so the caller must repeat it.
+   * Leaves the cluster, records durably that the node at `original` has this node's identity, and then fails (H37). It
+   * has no effect during a write to the state directory, so the caller must repeat it.
+   * @param wasReplaced true if this process was the member before that node
    */
-  failAsClone(original: string): void {
+  failAsClone(original: string, wasReplaced: boolean): void {
     if (this.#isStopped || this.keeper.isBusy) return;
     this.#member?.stop();
-    this.keeper.markAsClone(original, (error) => this.failed(error));
+    this.keeper.markAsClone(original, wasReplaced, (error) => this.failed(error));
+  }
+
+  /** Returns the address of the member that has replaced this earlier member process, or null if none has (H37). */
+  successorOf(nodeId: number, incarnation: Uint8Array, address: string): string | null {
+    return this.#member?.successorOf(nodeId, hexOf(incarnation), address) ?? null;
   }
 
   unlinked(address: string): void {

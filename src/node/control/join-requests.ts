@@ -91,10 +91,16 @@ export class JoinRequests {
     return this.#clock.monotonicMs() - (this.#voteAskedMs.get(id) ?? Number.NEGATIVE_INFINITY) < VOTE_REQUEST_MS;
   }
 
+  /** Returns true if an earlier cluster map has listed `incarnation`, as far as this process has seen. */
+  isPrevious(incarnation: string): boolean {
+    return this.#previous.has(incarnation);
+  }
+
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
     if (before === null) return;
     for (const [slot, member] of before.members.entries()) {
       if (member === null || clusterMap.members[slot]?.incarnation === member.incarnation) continue;
+      if (member.former !== '') this.#previous.add(member.former);
       this.#previous.add(member.incarnation);
     }
     for (const incarnation of this.#previous) {

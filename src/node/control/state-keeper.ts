@@ -11,8 +11,12 @@ import { type Identity, identityStep, readIdentity } from '../../raft/identity.t
 import { type DurableState, NO_NODE, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
 import type { ControlPorts } from './host.ts';
 
-/** The file that marks the directory as a clone (H37). It holds the node ID and the original's address, as a line of text. */
+/**
+ * The file that marks the directory as a clone (H37). Its one line holds the node ID, the original's address and, if the
+ * node was a member before the original, `REPLACED`.
+ */
 const CLONE_FILE = 'clone';
+const REPLACED = 'replaced';
 const NOTHING: Uint8Array = new Uint8Array(0);
 /**
  * The Raft storage of a node without a state directory. It persists nothing, which is safe because the node gets a new
@@ -51,15 +55,16 @@ export class StateKeeper {
     const known = this.#disk === null ? null : readIdentity(this.#disk);
     this.#isFresh = known === null;
     this.#identity = known ?? { node: randomNodeId(random), cluster: '', promise: NOTHING };
-    const [node, original = ''] = new TextDecoder().decode(this.#disk?.read(CLONE_FILE) ?? NOTHING).split(/\s/);
-    if (node === `${this.nodeId}`) throw cloneError(this.path, original);
+    const [node, original = '', cause] = new TextDecoder().decode(this.#disk?.read(CLONE_FILE) ?? NOTHING).split(/\s/);
+    if (node === `${this.nodeId}`) throw cloneError(this.path, original, cause === REPLACED);
   }
 
   /** Marks the directory as a clone of the node at `original`, and passes the error that every start now throws. */
-  markAsClone(original: string, done: (error: KeyvalError) => void): void {
-    const bytes = new TextEncoder().encode(`${this.nodeId} ${original}\n`);
-    this.#disk?.write([{ kind: 'create', name: CLONE_FILE, bytes }], (error) =>
-      error === null ? done(cloneError(this.path, original)) : this.#fail(error),
+  markAsClone(original: string, wasReplaced: boolean, done: (error: KeyvalError) => void): void {
+    if (this.#disk === null) return done(new KeyvalError('KV_STATE', replacementText(original)));
+    const bytes = new TextEncoder().encode(`${this.nodeId} ${original}${wasReplaced ? ` ${REPLACED}` : ''}\n`);
+    this.#disk.write([{ kind: 'create', name: CLONE_FILE, bytes }], (error) =>
+      error === null ? done(cloneError(this.path, original, wasReplaced)) : this.#fail(error),
     );
   }
 
@@ -173,11 +178,19 @@ export function stateError(error: Error, path: string): KeyvalError {
   return new KeyvalError('KV_STATE', `${text}; ${fix}`, { cause: error });
 }
 
-function cloneError(path: string, original: string): KeyvalError {
-  const problem = `the state directory ${path} is a clone: its identity was serving at ${original} while this node started`;
+/** `successor` is '' if only the shared store has shown the replacement. */
+function replacementText(successor: string): string {
+  const where = successor === '' ? 'with the same store' : `at ${successor}`;
+  return `this node was replaced: another process ${where} took over while this one was frozen or cut off; disable its service on this machine`;
+}
+
+function cloneError(path: string, original: string, wasReplaced: boolean): KeyvalError {
+  const problem = wasReplaced
+    ? `${replacementText(original)}, because the state directory ${path} is outdated`
+    : `the state directory ${path} is a clone: its identity was serving at ${original} while this node started`;
   const asNew =
     'to use this machine as a new node, move that directory and any other SQLite store aside; a separate cluster also needs a PostgreSQL database of its own';
-  const asOriginal = `to let it take over, stop the original permanently, delete ${path}/${CLONE_FILE} and start this node again`;
+  const asOriginal = `to let it take over, stop the ${wasReplaced ? 'replacement' : 'original'} permanently, delete ${path}/${CLONE_FILE} and start this node again`;
   return withReason(new KeyvalError('KV_STATE', `${problem}; ${asNew}; ${asOriginal}`), { kind: 'clone' });
 }
 

@@ -29,7 +29,7 @@ import { StoreSession } from './store-session.ts';
 
 /**
  * The interval at which the watermarks are read back from the store to detect outside changes (S8). A shared store is
- * read every `READ_SOON_MS` while a claim is unsuccessful or a load is expected.
+ * read every `READ_SOON_MS` while a claim is unsuccessful, a load is expected or a non-member uses the store.
  */
 const READ_MS = 10_000;
 const READ_SOON_MS = 500;
@@ -173,7 +173,7 @@ export class OwnStore {
     const open = claims.filter(({ partition, epoch }) => !session.hasClaimed(partition, epoch));
     const fresh = open.filter(({ partition, epoch }) => this.#claimed.get(partition)?.epoch !== epoch);
     for (const { partition, epoch } of fresh) this.#claimed.set(partition, { epoch, sinceMs: nowMs });
-    const isSoon = open.length > 0 || this.#isLoadExpected(clusterMap);
+    const isSoon = open.length > 0 || this.#isLoadExpected(clusterMap) || this.#watch?.foreignNode != null;
     return fresh.length > 0 || nowMs - session.readAtMs >= (isSoon ? READ_SOON_MS : READ_MS)
       ? () => session.claim(claims)
       : null;

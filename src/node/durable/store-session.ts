@@ -272,6 +272,9 @@ export class StoreSession {
     this.copies = copies;
     this.readAtMs = requestedAtMs;
     for (const copy of before.values()) this.#checkForOutsideChange(copy);
+    for (const { partition, writer, writerEpoch } of found)
+      if (writer !== this.incarnation && before.get(partition)?.writer === this.incarnation)
+        this.#context.clones.onClaimLost(partition, writerEpoch);
     for (const { partition } of found.filter(({ isDamaged }) => isDamaged)) {
       this.suspect.add(partition);
       this.damaged.add(partition);

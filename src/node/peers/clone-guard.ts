@@ -1,9 +1,10 @@
 /**
  * Keeps a node that was started from a copy of a state directory from replacing its original (H37). A starting node
- * watches for signs that its identity is serving elsewhere, and a member remembers the clones that it has rejected.
+ * watches for signs that its identity is serving elsewhere, and a member remembers the clones that it has rejected. A
+ * process that learns that it was itself replaced, for example while its machine was frozen, exits like a clone.
  */
 import { type ClusterMap, type MapMember, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { dataMembers, memberOf } from '../../cluster/electorate.ts';
+import { allMembers, dataMembers, memberOf } from '../../cluster/electorate.ts';
 import { isAdopting } from '../../cluster/map-store.ts';
 import { type KeyvalError, reasonOf } from '../../errors.ts';
 import type { CloneFacts } from '../../protocol/node-facts.ts';
@@ -14,6 +15,8 @@ import type { Peer } from './peer.ts';
 const OVERLAP_MS = 10_000;
 /** The overlap starts again after this long without a sign of the original, because older signs may be outdated. */
 const GAP_MS = 5000;
+/** A process that has received a message from a commander within this time ignores a claim that it was replaced. */
+const NO_COMMANDER_MS = 1000;
 /** How long a member reports a clone after its last login. The clone exits, so the report must outlast it. */
 const REPORT_MS = 3_600_000;
 
@@ -22,6 +25,8 @@ export class CloneGuard {
   /** The member that had this node's ID in the cluster map before this process joined. */
   #predecessor: MapMember | null = null;
   #hasJoined = false;
+  /** The address of the process that has replaced this one, '' if it is unknown, or null if there is no such process. */
+  #successor: string | null = null;
   #original = '';
   #firstSeenMs = 0;
   #lastSeenMs: number = Number.NEGATIVE_INFINITY;
@@ -33,9 +38,14 @@ export class CloneGuard {
   }
 
   clusterMapChanged(clusterMap: ClusterMap): void {
-    const { control, members } = this.#context;
+    const { control, incarnation, members, settings } = this.#context;
+    this.#successor ??= control.successorOf(control.nodeId, incarnation, settings.address);
     this.#hasJoined ||= members.self !== NO_MEMBER;
     if (!this.#hasJoined) this.#predecessor = memberOf(clusterMap, control.nodeId);
+  }
+
+  tick(): void {
+    if (this.#successor !== null) this.#context.control.failAsClone(this.#successor, true);
   }
 
   // ---- on the clone
@@ -45,10 +55,27 @@ export class CloneGuard {
     return this.#context.nowMs - this.#lastSeenMs <= GAP_MS;
   }
 
-  /** Handles a peer's rejection of this node's login. */
-  onRejected(error: KeyvalError): void {
+  /** Handles the rejection of this node's login by the node at `from`. */
+  onRejected(from: string, error: KeyvalError): void {
+    const { control, nowMs, settings } = this.#context;
     const reason = reasonOf(error);
-    if (!this.#hasJoined && reason?.kind === 'same-identity' && reason.isServing) this.#onOriginalSeen(reason.original);
+    // A member that follows a commander would find its replacement in the cluster map.
+    if (this.#hasJoined && nowMs - control.commanderHeardMs <= NO_COMMANDER_MS) return;
+    if (reason?.kind === 'replaced') this.#successor ??= reason.successor;
+    if (reason?.kind !== 'same-identity' || !reason.isServing) return;
+    // A thawed process reports itself as serving, so its own claim does not count against the node that replaced it.
+    const wasListedHere = this.#hasJoined || this.#predecessor?.address === settings.address;
+    if (from !== reason.original || !wasListedHere) this.#onOriginalSeen(reason.original, this.#hasJoined);
+  }
+
+  /**
+   * Handles another process's claim of a partition that this node had claimed in the shared store. If this node is the
+   * only member and has not reached that epoch, the claim comes from a copy that has replaced it.
+   */
+  onClaimLost(partition: number, epoch: number): void {
+    const { clusterMap, control } = this.#context;
+    if (clusterMap === null || !control.isMember || allMembers(clusterMap).length > 1) return;
+    if (epoch > (clusterMap.partitions[partition]?.epoch ?? epoch)) this.#successor ??= '';
   }
 
   /**
@@ -65,10 +92,10 @@ export class CloneGuard {
     const address = this.#predecessor?.address;
     const isMajority = 2 * addresses.length > dataMembers(clusterMap).length;
     const original = addresses.find((one) => one === address) ?? (isMajority ? addresses[0] : undefined);
-    if (original !== undefined) this.#onOriginalSeen(original);
+    if (original !== undefined) this.#onOriginalSeen(original, false);
   }
 
-  #onOriginalSeen(original: string): void {
+  #onOriginalSeen(original: string, wasReplaced: boolean): void {
     const { control, log, nowMs, isStopRequested } = this.#context;
     if (control.keeper.isVolatile || isStopRequested) return;
     if (!this.seesOriginal) {
@@ -78,7 +105,7 @@ export class CloneGuard {
     }
     this.#original = original;
     this.#lastSeenMs = nowMs;
-    if (nowMs - this.#firstSeenMs >= OVERLAP_MS) control.failAsClone(original);
+    if (nowMs - this.#firstSeenMs >= OVERLAP_MS) control.failAsClone(original, wasReplaced);
   }
 
   // ---- on the members

@@ -100,7 +100,8 @@ export class Dialer implements FrameHandler {
     if (this.#loggedRejection !== error.message) {
       this.#loggedRejection = error.message;
       // A clone logs an error only once it has marked itself (H37).
-      this.#context.log.write(hasReason(error, 'same-identity') ? 'warn' : 'error', 'peer refuses', {
+      const isClone = hasReason(error, 'same-identity') || hasReason(error, 'replaced');
+      this.#context.log.write(isClone ? 'warn' : 'error', 'peer refuses', {
         peer: this.#peer.name,
         code: error.code,
         message: error.message,

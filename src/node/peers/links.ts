@@ -7,7 +7,7 @@ import { parseAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
-import { addressInUseText, sameIdentityText } from '../../protocol/error-texts.ts';
+import { addressInUseText, replacedText, sameIdentityText } from '../../protocol/error-texts.ts';
 import { type Hello, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import type { HelloFields } from '../../protocol/login.ts';
@@ -52,6 +52,8 @@ const GIVE_UP_MS = 15_000;
  * this long.
  */
 const FALLBACK_DIAL_MS = 1000;
+/** A member that has had no commander for this long dials every peer to which it has no connection. */
+const ISOLATED_MS = 3000;
 
 export class Links {
   readonly #context: NodeContext;
@@ -217,8 +219,10 @@ export class Links {
   #adopt(peer: Peer, connection: Connection, other: OtherNode, role: number): void {
     const { incarnation, nodeId, clusterId, version } = other;
     const known = peer.incarnation !== null && sameIncarnation(peer.incarnation, 0, incarnation);
-    this.#checkDuplicateNodeId(peer, nodeId);
+    this.#checkIdentity(peer, other);
     if (!known) this.#onNewIncarnation(peer, incarnation, nodeId);
+    // A silent process with this node ID could resume, and would then vote as the same member.
+    for (const one of this.#context.peers) if (one !== peer && one.nodeId === nodeId) disconnect(one);
     peer.nodeId = nodeId;
     peer.protocolVersion = Math.min(version, this.#context.settings.own.protocolVersion);
     connection.handler = this.#handler;
@@ -231,16 +235,19 @@ export class Links {
   }
 
   /**
-   * Checks that no other node has the peer's node ID. A copied state directory would let two nodes vote under one ID.
+   * Checks that the peer's process has not been replaced, and that no other node has its node ID. A copied state
+   * directory would let two nodes vote under one ID.
    * @throws KeyvalError KV_CONFIG_MISMATCH
    */
-  #checkDuplicateNodeId(peer: Peer, nodeId: number): void {
+  #checkIdentity(peer: Peer, { nodeId, incarnation }: OtherNode): void {
     const { control, peers, settings } = this.#context;
+    const successor = control.successorOf(nodeId, incarnation, peer.name);
     const original =
       control.nodeId === nodeId ? null : peers.find((one) => one !== peer && one.nodeId === nodeId && one.healthy);
-    if (original === undefined) return;
+    if (successor === null && original === undefined) return;
     if (peer.slot === NO_MEMBER && !settings.members.includes(peer.name)) this.forget(peer.name);
-    throw this.#rejectClone(peer, original);
+    if (successor !== null) throw new KeyvalError('KV_CONFIG_MISMATCH', replacedText(peer.name, successor));
+    throw this.#rejectClone(peer, original ?? null);
   }
 
   /** Returns the error for a login as `peer` with the node ID of `original`, or with this node's ID if that is null. */
@@ -317,7 +324,7 @@ export class Links {
   }
 
   #onRejected(peer: Peer, error: KeyvalError): void {
-    this.#context.clones.onRejected(error);
+    this.#context.clones.onRejected(peer.name, error);
     if (peer.control === null) this.#setState(peer, 'refused', `${error.code}: ${error.message}`);
   }
 
@@ -373,6 +380,7 @@ export class Links {
     }
     this.#liveness.tick(() => this.#hello(Role.liveness));
     this.#discovery.tick();
+    this.#context.clones.tick();
   }
 
   #tickPeer(peer: Peer): void {
@@ -380,9 +388,13 @@ export class Links {
     if (peer.control === null) {
       // Only a node that dials learns why it is rejected, for example as a clone. The peer's own attempts would
       // otherwise keep renewing `lostAtMs`.
-      if (nowMs - (control.isMember ? peer.lostAtMs : startedAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
+      const isInContact = control.isMember && nowMs - control.commanderHeardMs < ISOLATED_MS;
+      if (nowMs - (isInContact ? peer.lostAtMs : startedAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
     }
+    // The peer may have logged in before this node learned of its replacement.
+    if (!peer.isNamed && control.successorOf(peer.nodeId, peer.incarnation as Uint8Array, peer.name) !== null)
+      return disconnect(peer);
     const silentMs = Math.round(nowMs - peer.silentSinceMs);
     if (silentMs > GIVE_UP_MS) return disconnect(peer);
     if (silentMs > PROBE_AFTER_MS && !this.#stopped && !this.#probed.has(peer)) void this.#replaceIfForgotten(peer);
