@@ -2,7 +2,7 @@
 import type { Argv } from 'yargs';
 import { redactCredentials } from '../base/secret.ts';
 import { ExitCode, type KeyvalError, usage } from '../errors.ts';
-import { commandNames, loadCommands, suggestCommand } from './command-list.ts';
+import { commandGroups, commandNames, loadCommands, suggestCommand } from './command-list.ts';
 import { variablesOf } from './config/option.ts';
 import { exactArguments } from './shared/argument-bytes.ts';
 import {
@@ -15,12 +15,20 @@ import { type Command, invocationOf, synopsis } from './shared/command.ts';
 import { commandLine, examplesText, splitAtDashes, toUsageError } from './shared/command-line.ts';
 import { withLockKeyAdvice } from './shared/fence.ts';
 import { print } from './shared/streams.ts';
-import { table } from './shared/table.ts';
 import type { RawValues } from './shared/values.ts';
 
 const NAME = 'keyval';
 
-const EPILOGUE = `Run keyval COMMAND --help for a command's options and examples.
+const EXAMPLES: Command['examples'] = [
+  [`${NAME} status`, 'show the nodes of the cluster'],
+  [`${NAME} put greeting hello --if-absent --ttl 10m`, 'create a key that expires after ten minutes'],
+  [`${NAME} get greeting`, 'print its value'],
+  [`${NAME} lock demo -- echo locked`, 'run a command while holding a lock'],
+];
+
+const EPILOGUE = `${examplesText(EXAMPLES)}
+
+Run keyval COMMAND --help for a command's operands, options and examples.
 Use keyval-node to start a node. Nodes hold keys in memory, and persist them in their state directories.
 
 Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug.
@@ -107,7 +115,7 @@ function unknownCommand(name: string): KeyvalError {
 
 function parserOf(args: readonly string[], commands: readonly Command[], onChoice: (choice: Choice) => void): Argv {
   const parser = commandLine(NAME, maskNegativeNumbers(args))
-    .usage(`Usage: ${NAME} COMMAND [options]\n\n${table(commands.map((one) => [`  ${synopsis(one)}`, one.summary]))}`)
+    .usage(`Usage: ${NAME} COMMAND [options]\n\n${commandsText(commands)}`)
     .options(sharedOptions)
     .demandCommand(
       args.includes('--print-config') ? 0 : 1,
@@ -130,6 +138,16 @@ function parserOf(args: readonly string[], commands: readonly Command[], onChoic
     );
   }
   return parser;
+}
+
+/** Lists `commands` with their summaries, under the headings of their groups. */
+function commandsText(commands: readonly Command[]): string {
+  const width = Math.max(...commandNames.map((name) => name.length));
+  const groups = Object.entries(commandGroups).map(([heading, group]) => {
+    const members = commands.filter(({ name }) => name in group);
+    return [`${heading}:`, ...members.map(({ name, summary }) => `${name.padEnd(width)}  ${summary}`)].join('\n');
+  });
+  return groups.join('\n\n');
 }
 
 function usageOf(command: Command): string {

@@ -34,6 +34,8 @@ test.serial('keyval-node --version prints only the version, and --help lists opt
   }
   for (const option of ['cluster', 'secret-file', 'insecure', 'log-level'])
     t.true(help.stdout.includes(`--${option} `), option);
+  const common = /\nCommon options:\n(.*?)\nOther options:\n/s.exec(help.stdout)?.[1]?.match(/(?<=^ {6}--)\S+/gm);
+  t.deepEqual([...(common ?? [])], ['peers', 'secret-file', 'data', 'port', 'max-memory', 'config']);
   t.regex(help.stdout, /keyval-node --peers 10\.0\.0\.1,10\.0\.0\.2,10\.0\.0\.3/);
   t.regex(help.stdout, /Keys are held in memory and in SQLite in the state directory/);
 });

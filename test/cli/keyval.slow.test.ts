@@ -30,9 +30,8 @@ test.serial(
   async (t) => {
     const [all, put] = await Promise.all([run(t, '--help'), run(t, 'put', '--help')]);
     t.deepEqual([all.code, all.stderr, put.code], [0, '', 0]);
-    for (const name of ['get', 'put', 'del', 'cas', 'incr', 'scan', 'lock', 'status', 'ping']) {
-      t.regex(all.stdout, new RegExp(`^ *${name} `, 'm'));
-    }
+    for (const name of commandNames) t.regex(all.stdout, new RegExp(`^${name}  `, 'm'));
+    t.regex(all.stdout, /\n\nKeys:\nget .*\n\nLocks and coordination:\nlock .*\n\nMonitoring:\nstatus /s);
     t.regex(
       all.stdout,
       /Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug\./,
@@ -44,6 +43,16 @@ test.serial(
     t.regex(put.stdout, /keyval put greeting hello/);
   },
 );
+
+test.serial('the examples of `keyval --help` run, and do not overwrite an existing key', async (t) => {
+  const { address } = await readyNode(t);
+  const examples = (await run(t, '--help')).stdout.match(/(?<=^ {2}keyval ).*/gm) ?? [];
+  const codes: unknown[] = [];
+  await keyval(t, address, ['put', 'greeting', 'mine']);
+  for (const line of examples) codes.push((await keyval(t, address, line.split(' '))).code);
+  t.deepEqual(codes, [0, 4, 0, 0]);
+  t.regex((await keyval(t, address, ['get', 'greeting'])).stdout, /^mine/);
+});
 
 test.serial('`keyval help [COMMAND]` prints the same as `keyval [COMMAND] --help`', async (t) => {
   const [all, asked, put, asOption] = await Promise.all([

@@ -19,12 +19,19 @@ import { type NodeConfiguration, nodeConfiguration } from './node-configuration.
 import { NODE_FILE_VARIABLE, NODE_PROGRAM, nodeCommandOptions, nodeOptionTable } from './node-option-table.ts';
 import { unknownVariableText } from './unknown-variables.ts';
 
+/** The options that most clusters need, which `--help` lists first. */
+const COMMON_OPTIONS = ['peers', 'secret-file', 'data', 'port', 'max-memory', 'config'];
+
+const DESCRIPTION = `Starts one node of a keyval cluster.
+Without options, it is a single-node cluster on 127.0.0.1:${DEFAULT_PORT}.
+For several machines, give every node the same --peers and the same secret.`;
+
 const EPILOGUE = `Command-line options override environment variables, which override the configuration file.
 Environment: ${[...variablesOf(nodeOptionTable), NODE_FILE_VARIABLE].join(', ')}.
 
 Keys are held in memory and in SQLite in the state directory, and a write is acknowledged once it is on disk.
-With --store none, stopping all nodes loses the keys. With --store-mode behind, a shutdown waits up to 30 s for
-pending writes to reach the store, and saves any that remain in a rescue file, which the next start applies.
+With --store none, stopping all nodes loses the keys. With --store-mode behind, a shutdown waits up to 30 s
+for pending writes to reach the store, and saves the rest in a rescue file, which the next start applies.
 
 The node logs to standard output, one JSON object per line. GET /livez and GET /readyz on the node's port
 are its liveness and readiness checks.
@@ -105,8 +112,10 @@ const EXAMPLES: readonly (readonly [line: string, what: string])[] = [
 async function parse(args: readonly string[]): Promise<RawValues> {
   try {
     const parser = commandLine(NODE_PROGRAM, args)
-      .usage(`Usage: ${NODE_PROGRAM} [options]\n\nStarts one node of a keyval cluster.`)
+      .usage(`Usage: ${NODE_PROGRAM} [options]\n\n${DESCRIPTION}`)
       .options(nodeCommandOptions)
+      .group(COMMON_OPTIONS, 'Common options:')
+      .updateStrings({ 'Options:': 'Other options:' })
       .epilogue(`${examplesText(EXAMPLES)}\n\n${EPILOGUE}`);
     return (await parser.parseAsync()) as RawValues;
   } catch (error) {
