@@ -1,6 +1,7 @@
 /** `keyval status` shows the state and statistics that each node reports about itself. */
 import { counted } from '../../base/counted.ts';
 import { bytesText } from '../../base/quantities.ts';
+import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
 import { type HotRow, hotGroups } from '../../client/admin/cluster-status.ts';
 import {
@@ -32,7 +33,7 @@ export const status: Command = {
   operands: [],
   summary: 'show the state, keys, locks and memory use of every node',
   details:
-    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. Failed, overdue and paused schedules are named, and so are nearly full quotas and separate clusters behind the endpoints, but none of these changes the exit code.',
+    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. PRIMARY OF and BACKUP OF count partitions. Failed, overdue and paused schedules are named, and so are nearly full quotas and separate clusters behind the endpoints, but none of these changes the exit code.',
   options: { hot: flag('show the hot keys instead, with their read rates and where they are cached') },
   examples: [
     ['keyval status', 'show one row per node'],
@@ -58,7 +59,8 @@ export const status: Command = {
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {
       const schedules = await checkSchedules(client, acceptsWrites, values.durationMs('timeout'));
-      const text = statusText(found, best, reportWidth(), schedules, endpoints);
+      const witnesses = best?.cluster?.members.witnesses ? await witnessesOf(client.admin()) : [];
+      const text = statusText(found, best, reportWidth(), schedules, endpoints, witnesses);
       const details = { schedules, ...endpointFields(endpoints) };
       await printResults(format, { document: { ...document, ...details }, lines: found.nodes, text });
     }
@@ -75,6 +77,12 @@ export const status: Command = {
 function faultToleranceFields(best: StatusAnswer | null): Document {
   const { canLose = null, goesOnWithout = null, sick } = best?.cluster ?? {};
   return { commander: best?.node.commander || null, canLose, goesOnWithout, ...(sick && { sick }) };
+}
+
+/** Returns the addresses of the witnesses, or none if the members cannot be listed, which must not fail the status. */
+async function witnessesOf(admin: ClusterAdmin): Promise<string[]> {
+  const list = await admin.members().catch(() => null);
+  return list?.members.filter(({ role }) => role === 'witness').map(({ address }) => address) ?? [];
 }
 
 function endpointFields({ clusters, unidentified }: SurveyResult): Document {
@@ -108,7 +116,8 @@ function faultToleranceText(best: StatusAnswer | null): string {
   if (cluster === null)
     return `\nno cluster yet${node.waitsFor === '' ? '' : `: ${node.address} waits for ${node.waitsFor}`}`;
   if (node.commander === '') return `\n${NO_COMMANDER}; see keyval cluster status`;
-  return `\ncommander ${node.commander}; ${canLoseText(cluster)}`;
+  const tolerance = cluster.members.total === 1 ? 'add two nodes for high availability' : canLoseText(cluster);
+  return `\ncommander ${node.commander}; ${tolerance}`;
 }
 
 /** Formats the output of `keyval status` in lines of at most `width` characters. */
@@ -118,6 +127,7 @@ export function statusText(
   width: number = reportWidth(),
   schedules: ScheduleCheck | null = null,
   endpoints: SurveyResult | null = null,
+  witnesses: readonly string[] = [],
 ): string {
   const { total, serving } = countPartitions(found);
   const up = upNodes(found);
@@ -125,13 +135,13 @@ export function statusText(
   const first = `cluster ${found.cluster}: ${count}, ${up.length} up; ${serving} of ${counted(total, 'partition accepts', 'partitions accept')} writes`;
   const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map((node) => problemOf(node, found)).filter((line) => line !== null);
-  const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
+  const nodes = splitTable([HEADINGS, ...found.nodes.map((node) => rowOf(node, witnesses))], width);
   const paragraphs = [
     headline,
     endpoints === null ? '' : endpointLines(endpoints, found).join('\n'),
     nodes,
     quotaTable(quotasOfNodes(up), width),
-    up.map(workersOf).join('\n'),
+    up.flatMap(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),
     schedules === null ? '' : schedulesText(schedules),
@@ -152,21 +162,21 @@ const HEADINGS = [
   'CLIENTS',
   'CONNECTIONS',
   'MEMORY',
-  'PARTITIONS',
+  'PRIMARY OF',
   'BACKUP OF',
   'UPTIME',
   'VERSION',
 ];
 
-function rowOf(node: NodeStatus): string[] {
+function rowOf(node: NodeStatus, witnesses: readonly string[]): string[] {
   if (node.state === 'down') return [node.endpoint, 'down', ...HEADINGS.slice(2).map(() => '-')];
   const { primary, backup, serving } = node.partitions;
   return [
     node.endpoint,
-    'up',
+    witnesses.includes(node.address) ? 'up (witness)' : 'up',
     ...[node.heldKeys, node.keys, node.locks, node.waiters, node.sessions, node.clients, node.connections].map(String),
     memoryText(node),
-    `${serving} of ${primary} serving`,
+    serving === primary ? `${primary}` : `${primary} (${serving} serving)`,
     `${backup}`,
     durationText(node.uptimeMs),
     node.version,
@@ -179,19 +189,20 @@ function memoryText({ memory }: NodeFacts): string {
 }
 
 /**
- * Returns a line with the worker-thread statistics of a node. Tasks that ran on the main thread are counted but not
- * timed.
+ * Returns a line with the statistics of a node's bulk tasks, or no line if it has had none. Tasks that ran on the main
+ * thread are counted but not timed.
  */
-function workersOf({ endpoint, workers }: UpNode): string {
-  const { threads, threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
-  if (threadsMax === 0) return `${endpoint}: no worker threads; ${counted(inline, 'bulk task')} on the main thread`;
-  const failures = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} rejected` : ''].join('');
-  if (tasks === 0 && failures === '') {
-    return `${endpoint}: worker threads idle, at most ${threadsMax}; ${counted(inline, 'bulk task')} on the main thread`;
-  }
-  const counts = `${threads} of ${counted(threadsMax, 'worker thread')} up; ${counted(tasks, 'task')}${failures}, ${inline} on the main thread`;
-  if (tasks === 0) return `${endpoint}: ${counts}`;
-  return `${endpoint}: ${counts}; ${queued} queued; waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`;
+function workersOf({ endpoint, workers }: UpNode): string[] {
+  const { threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
+  const parts = [
+    tasks > 0 && `${counted(tasks, 'bulk task')} on up to ${counted(threadsMax, 'worker thread')}`,
+    tasks > 0 && `waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`,
+    inline > 0 && `${counted(inline, 'bulk task')} on the main thread`,
+    queued > 0 && `${counted(queued, 'bulk task')} queued`,
+    failed > 0 && `${counted(failed, 'bulk task')} failed`,
+    refused > 0 && `${counted(refused, 'bulk task')} rejected`,
+  ].filter((part) => part !== false);
+  return parts.length === 0 ? [] : [`${endpoint}: ${parts.join('; ')}`];
 }
 
 /** Returns a line with the gossip statistics of a node, or no line if the node holds no gossip keys. */

@@ -346,7 +346,7 @@ test.serial('keyval status shows the Raft leader and how many node failures the 
   const { stdout } = await keyval(t, address, ['status']);
   t.deepEqual(stdout.split('\n').slice(0, 2), [
     'cluster keyval: 1 node, 1 up; 4 of 4 partitions accept writes',
-    `commander ${address}; can lose 0 nodes and stay available, 0 without losing a key`,
+    `commander ${address}; add two nodes for high availability`,
   ]);
   node.isOld = true;
   const old = await keyval(t, address, ['status', '--output', 'json']);

@@ -19,9 +19,9 @@ test('status of a healthy node fits all columns into 100 characters and exits wi
   t.regex(stdout, /^cluster keyval: 1 node, 1 up; 32 of 32 partitions accept writes\n/);
   t.regex(stdout, /\nNODE +STATE +KEYS +AS PRIMARY +LOCKS +WAITERS +SESSIONS +CLIENTS +CONNECTIONS\n/);
   t.regex(stdout, new RegExp(`\n${node.address} +up +0 +0 +0 +0 +0 +1 +1\n`));
-  t.regex(stdout, /\nNODE +MEMORY +PARTITIONS +BACKUP OF +UPTIME +VERSION\n/);
-  t.regex(stdout, new RegExp(`\n${node.address} +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +0 +\\w+ +[\\d.]+\n`));
-  t.notRegex(stdout, /.{101}/);
+  t.regex(stdout, /\nNODE +MEMORY +PRIMARY OF +BACKUP OF +UPTIME +VERSION\n/);
+  t.regex(stdout, new RegExp(`\n${node.address} +[\\d.]+ KiB of 100\\.0 MiB +32 +0 +\\w+ +[\\d.]+\n`));
+  t.notRegex(stdout, /.{101}|\b0 (of|nodes)|worker/);
   t.regex(
     stdout,
     /\nThe cluster uses no durable store, so stopping all nodes loses the keys\.\n.*a state directory.*\n.*\n$/,
@@ -40,6 +40,7 @@ test.serial(
     const { code, stdout } = await keyval(t, node.address, ['status']);
     t.is(code, 5);
     t.regex(stdout, /0 of 1 partition accepts writes/);
+    t.regex(stdout, / 1 \(0 serving\) /);
     t.regex(unwrapped(stdout), /uses \d+ % of --max-memory and is full/);
     t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\.\n/);
     t.regex(unwrapped(stdout), /`keyval usage`/);
@@ -50,7 +51,7 @@ test.serial(
   },
 );
 
-test('status prints the worker thread statistics of each node', async (t) => {
+test('status prints the worker thread statistics of a node that has run bulk tasks', async (t) => {
   const node = await readyNode(t, { workerThreads: 2 });
   const none = await readyNode(t, { workerThreads: 0 });
   const client = await node.client({ timeoutMs: 60_000 });
@@ -63,9 +64,10 @@ test('status prints the worker thread statistics of each node', async (t) => {
     keyval(t, none.address, ['status']),
   ]);
   const spread = '[\\d.]+ ms \\(p99 [\\d.]+, max [\\d.]+\\)';
-  const counts = '[01] of 2 worker threads up; 1 task, 1 on the main thread; 0 queued';
-  t.regex(unwrapped(shown.stdout), new RegExp(`\n${node.address}: ${counts}; waited ${spread}; ran ${spread}\n`));
-  t.regex(without.stdout, new RegExp(`\n${none.address}: no worker threads; 0 bulk tasks on the main thread\n`));
+  const counts = '1 bulk task on up to 2 worker threads';
+  const tasks = `${counts}; waited ${spread}; ran ${spread}; 1 bulk task on the main thread`;
+  t.regex(unwrapped(shown.stdout), new RegExp(`\n${node.address}: ${tasks}\n`));
+  t.notRegex(without.stdout, /bulk task/);
 });
 
 test('status supports --output json and --output ndjson', async (t) => {

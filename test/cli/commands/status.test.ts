@@ -40,6 +40,20 @@ test('the status output fits a narrow terminal without losing any number, addres
   }
 });
 
+test('the status output shows a backup and a witness without a count that looks like a failure', async (t) => {
+  await using client = await (await readyNode(t)).client({ timeoutMs: 60_000 });
+  const real = await client.status();
+  const nodeOf = (address: string, backup: number): NodeStatus => {
+    const partitions = { total: 32, primary: 0, serving: 0, backup };
+    return { ...real.nodes[0], endpoint: address, address, partitions } as NodeStatus;
+  };
+  const nodes = [...real.nodes, nodeOf('b:1', 32), nodeOf('w:1', 0)];
+  const text = statusText({ ...real, nodes }, null, Number.POSITIVE_INFINITY, null, null, ['w:1']);
+  t.regex(text, /^b:1 +up +\d.*iB +0 +32 /m);
+  t.regex(text, /^w:1 +up \(witness\) /m);
+  t.notRegex(text, /serving/);
+});
+
 test('the status output names the only cluster behind the endpoints if its table shows other nodes', async (t) => {
   await using client = await (await readyNode(t)).client({ timeoutMs: 60_000 });
   const found = await client.status();
