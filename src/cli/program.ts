@@ -1,5 +1,6 @@
 /** The main function of the `keyval` command-line client: selects the command, parses its options and runs it. */
 import type { Argv } from 'yargs';
+import { largestOf } from '../base/arrays.ts';
 import { redactCredentials } from '../base/secret.ts';
 import { ExitCode, type KeyvalError, usage } from '../errors.ts';
 import { commandGroups, commandNames, loadCommands, suggestCommand } from './command-list.ts';
@@ -142,7 +143,7 @@ function parserOf(args: readonly string[], commands: readonly Command[], onChoic
 
 /** Lists `commands` with their summaries, under the headings of their groups. */
 function commandsText(commands: readonly Command[]): string {
-  const width = Math.max(...commandNames.map((name) => name.length));
+  const width = largestOf(commandNames.map((name) => name.length));
   const groups = Object.entries(commandGroups).map(([heading, group]) => {
     const members = commands.filter(({ name }) => name in group);
     return [`${heading}:`, ...members.map(({ name, summary }) => `${name.padEnd(width)}  ${summary}`)].join('\n');
