@@ -1,23 +1,14 @@
 /** `keyval history KEY` lists the previous values of a key, and `keyval history --purge` deletes them. */
-import { counted } from '../../base/counted.ts';
-import { forEachInBatches, skipEphemeralKey } from '../../client/requests/delete-prefix.ts';
 import type { KeyVersion } from '../../client/requests/history.ts';
-import { KeyvalError, usage } from '../../errors.ts';
-import { listRecords } from '../history/listed-keys.ts';
-import {
-  noMatchText,
-  noPolicyError,
-  policiesOf,
-  type Selection,
-  selectionOf,
-  withState,
-} from '../history/selection.ts';
+import { usage } from '../../errors.ts';
+import { purge } from '../history/purge.ts';
+import { noPolicyError, policiesOf, type Selection, selectionOf } from '../history/selection.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { keyOptions } from '../shared/key.ts';
 import { type ItemFormats, printItems } from '../shared/listing.ts';
-import { bytesField, type Format, oneLine, printResult } from '../shared/output.ts';
+import { bytesField, type Format, oneLine } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 
 const VERSION_FORMATS: ItemFormats<KeyVersion<Uint8Array>> = {
@@ -70,27 +61,4 @@ async function list(client: BytesClient, selection: Selection, format: Format, l
     if (count === 0) throw noPolicyError(selection);
     note(`no policy records the changes of ${selection.label} any more, so the newest versions may be missing`);
   } else if (count === 0) note(`${selection.label} has no previous values`);
-}
-
-async function purge(client: BytesClient, selection: Selection, format: Format, isDryRun: boolean): Promise<void> {
-  if (!isDryRun) client.dispatcher.announcements.add('purge-history', selection.name);
-  let purged = 0;
-  await forEachInBatches(listRecords(client, selection), async ({ name, key }) => {
-    const onError = (error: KeyvalError): boolean => {
-      // The node's message names the record, which would mean little to the user.
-      if (error.code !== 'KV_FORBIDDEN') return skipEphemeralKey(error);
-      throw new KeyvalError(error.code, `the purge needs the permission 'write' for '${oneLine(key)}'`, {
-        cause: error,
-      });
-    };
-    if (isDryRun || (await client.delete(name).catch(onError))) purged += 1;
-  }).catch((error: unknown) => {
-    throw isDryRun
-      ? error
-      : withState(error, 'some versions may have been purged, and it is safe to repeat the command');
-  });
-  if (purged === 0) note(noMatchText(selection, 'version'));
-  const verb = isDryRun ? 'nothing was purged; without --dry-run, this purges' : 'purged';
-  const document = { ...selection.field, purged, ...(isDryRun && { dryRun: true }) };
-  await printResult(format, document, `${verb} ${counted(purged, 'version')}`);
 }
