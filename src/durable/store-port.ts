@@ -5,8 +5,8 @@
  * A store holds one *copy* of each partition: the rows of one committed state, plus a *watermark* (or *mark*) that
  * identifies this state.
  *
- * A node makes one call at a time, except that `beat` and `close` may overlap with another call. Every call eventually
- * completes or times out, and a failed call rejects with a `StoreError`.
+ * A node makes one call at a time, except that `beat`, `continueErasure` and `close` may overlap with another call.
+ * Every call eventually completes or times out, and a failed call rejects with a `StoreError`.
  */
 
 import type { Revision } from '../base/revision.ts';
@@ -234,6 +234,9 @@ export interface StorePort {
   close(): Promise<void>;
 }
 
+/** Whether an erasure has more to do, cannot continue for now, or is complete (S41). */
+export type ErasureProgress = 'more' | 'blocked' | 'done';
+
 export interface LocalStore extends StorePort {
   readonly kind: 'local';
   /** Deletes a partition's rows and watermark. Rows newer than `rescueAbove` are saved to a backup file first (S19). */
@@ -248,6 +251,13 @@ export interface LocalStore extends StorePort {
   readRosters(): Promise<readonly Roster[]>;
   /** Replaces all stored rosters in one transaction (S29). */
   writeRosters(rosters: readonly Roster[]): Promise<void>;
+  /**
+   * Starts to erase the rows that have been deleted or replaced so far from the store's files (S41). Returns false if
+   * the store has recorded the erasure `id` as complete. Repeating the call does not restart an erasure.
+   */
+  startErasure(id: string): Promise<boolean>;
+  /** Does a short step of the erasure. The last step records `id`. */
+  continueErasure(id: string): Promise<ErasureProgress>;
 }
 
 /** Ends the address in the heartbeat row of a node that is shutting down (H37). */

@@ -43,6 +43,10 @@ export function perform(store: SqlStore, { database, journal }: StoreParts, call
       return store.readRosters();
     case 'writeRosters':
       return store.writeRosters(call.rosters);
+    case 'isErased':
+      return store.isErased(call.erasure);
+    case 'erase':
+      return store.erase(call.erasure);
     case 'setAside':
       return (database as Sqlite).setAside();
     case 'beat':

@@ -42,6 +42,8 @@ export class ChangeLog {
   readonly damaged: Set<number> = new Set();
   /** False if the store is known to have no log. */
   mayExist = true;
+  /** While this is set, the log is merged as with `store-merge=immediate`, whatever the setting (S41). */
+  isDraining = false;
   readonly #database: Database;
   readonly #table: LogTable;
   readonly #limits: StoreLimits;
@@ -85,6 +87,7 @@ export class ChangeLog {
 
   /** Must be called at the start of every write transaction. `deferMs` replaces the setting of the previous one. */
   async onBegin(partitions: number, deferMs: number = this.#deferMs): Promise<void> {
+    if (this.isDraining) deferMs = 0;
     this.#partitions = partitions;
     this.#direct.clear();
     this.#sizes = await this.#table.sizes();

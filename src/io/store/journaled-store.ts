@@ -13,6 +13,7 @@ import {
   type Batch,
   type BatchResult,
   type Claim,
+  type ErasureProgress,
   type Page,
   type Rescue,
   type StoredCopy,
@@ -72,6 +73,8 @@ export class JournaledStore extends StoreProxy {
   /** The `mayJournal` of the latest batch. */
   #areClientsWaiting = false;
   #closing: Promise<void> | null = null;
+  /** The last erasure for which the journal has been deleted. */
+  #erasure = '';
   readonly #logMerger: LogMerger = new LogMerger(
     (deferMs, isPaused) => this.call({ kind: 'mergeLog', deferMs, isPaused }),
     (error) => {
@@ -185,6 +188,24 @@ export class JournaledStore extends StoreProxy {
     await this.#emptyJournal();
     this.#revisions.delete(partition);
     return super.drop(partition, rescueAbove).catch((error) => this.#fail(error));
+  }
+
+  /** Merges and deletes the journal, whose old records stay in the file. The next batch starts a new one (S41). */
+  async startErasure(erasure: string): Promise<boolean> {
+    if (await this.call<boolean>({ kind: 'isErased', erasure })) return false;
+    if (erasure === this.#erasure) return true;
+    this.#stopWriter();
+    await this.#emptyJournal();
+    this.#erasure = erasure;
+    return true;
+  }
+
+  /** The journal takes batches meanwhile. Damage also fails the next batch or claim, so that it is repaired (S24). */
+  continueErasure(erasure: string): Promise<ErasureProgress> {
+    return this.call<ErasureProgress>({ kind: 'erase', erasure }).catch((error: StoreError) => {
+      if (error.category === 'damaged') this.#mergeError = error;
+      throw error;
+    });
   }
 
   override async setAside(): Promise<string> {

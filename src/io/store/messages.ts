@@ -105,6 +105,7 @@ export type Call =
   | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly deferMs: number }
   | { readonly kind: 'mergeLog'; readonly deferMs: number; readonly isPaused: boolean }
   | { readonly kind: 'endJournal'; readonly deferMs: number }
+  | { readonly kind: 'isErased' | 'erase'; readonly erasure: string }
   | { readonly kind: 'startJournal' | 'hasFiles' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 

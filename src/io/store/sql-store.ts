@@ -10,6 +10,7 @@ import {
   type BatchPart,
   type BatchResult,
   type Claim,
+  type ErasureProgress,
   type Page,
   type ReadResult,
   type Rescue,
@@ -27,6 +28,7 @@ import type { JournalFile } from './journal-file.ts';
 import type { MergeProgress, StoreContents, StoreSettings } from './messages.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
+import type { Sqlite } from './sqlite.ts';
 import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
 
 /**
@@ -43,6 +45,9 @@ const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
 /** The SQLite table that lists the members that hold a cluster's data (S29). */
 const ROSTERS = 'keyval_rosters';
 const CREATE_ROSTERS = `CREATE TABLE IF NOT EXISTS ${ROSTERS} (cluster text NOT NULL, roster text NOT NULL, PRIMARY KEY (cluster)) STRICT`;
+
+/** The SQLite table that names the last completed erasure (S41). */
+const ERASURE = 'keyval_erasure';
 
 const id = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const rosterJson = v.pipe(
@@ -311,6 +316,36 @@ export class SqlStore {
       for (const { cluster, ...roster } of rosters)
         await database.query(`INSERT INTO ${ROSTERS} (cluster, roster) VALUES (?, ?)`, cluster, JSON.stringify(roster));
       await database.query('COMMIT');
+    });
+  }
+
+  isErased(erasure: string): Promise<boolean> {
+    return this.#call(async (database) => {
+      await database.begin('read');
+      const hasTable = (await database.tables()).includes(ERASURE);
+      const rows = hasTable ? await database.query(`SELECT 1 FROM ${ERASURE} WHERE id = ?`, erasure) : [];
+      await database.query('COMMIT');
+      return rows.length > 0;
+    });
+  }
+
+  /** Does one step of an erasure in a SQLite store. It drains the change log, scrubs the file, and records `erasure`. */
+  async erase(erasure: string): Promise<ErasureProgress> {
+    const [sqlite, log] = [this.#database as Sqlite, this.#log as ChangeLog];
+    if (!sqlite.isScrubbing(erasure)) {
+      log.isDraining = true;
+      const progress = await this.mergeLog(0);
+      if (progress !== 'done') return progress === 'more' ? progress : 'blocked';
+      log.isDraining = false;
+    }
+    return this.#call(async () => {
+      const progress = await sqlite.scrub(erasure, this.#settings.limits.sliceMs);
+      if (progress !== 'done') return progress;
+      await this.#lock([]);
+      await sqlite.query(`CREATE TABLE IF NOT EXISTS ${ERASURE} (id text NOT NULL) STRICT`);
+      await sqlite.query(`REPLACE INTO ${ERASURE} (rowid, id) VALUES (1, ?)`, erasure);
+      await sqlite.query('COMMIT');
+      return progress;
     });
   }
 

@@ -3,9 +3,10 @@
  * thread.
  */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
-import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
+import { type ErasureProgress, type RejectedRow, StoreError } from '../../durable/store-port.ts';
 import { describeFileError, isOutOfSpace } from '../fs/file-errors.ts';
 import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
+import { Scrubber } from './scrubber.ts';
 import { type SqliteFile, SqliteSnapshot } from './sqlite-file.ts';
 import { writeRows } from './sqlite-rows.ts';
 import { scanSqlite } from './sqlite-scan.ts';
@@ -15,6 +16,7 @@ import { copyOf, type Dialect, MARK_COLUMNS, ownerOf, SELECT_COPIES, SELECT_OWNE
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
 /** Keeps the WAL within the part of a sparse -shm file whose holes are filled. */
 const SPARSE_CHECKPOINT_BYTES = 4 * 1024 * 1024;
+const BUSY_TIMEOUT_MS = 1000;
 const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
 /**
@@ -60,6 +62,8 @@ export class Sqlite implements Database {
   #hasWarnedOfWal = false;
   /** Corruption that was detected between calls, during a checkpoint. The next transaction throws this error. */
   #damage: StoreError | null = null;
+  /** The running erasure. It ends with the connection, whose last checkpoint the scrubber would miss. */
+  #erasure: { readonly id: string; readonly scrubber: Scrubber } | null = null;
 
   constructor(file: SqliteFile, isReadOnly: boolean, warn: (message: string) => void) {
     this.#file = file;
@@ -83,7 +87,7 @@ export class Sqlite implements Database {
     const hasSparseShm = !this.#isReadOnly && this.#file.hasSparseShm;
     if (hasSparseShm) this.#file.checkShmSpace();
     this.#checkpointBytes = hasSparseShm ? SPARSE_CHECKPOINT_BYTES : CHECKPOINT_BYTES;
-    this.#connection = new DatabaseSync(location, { readOnly: this.#isReadOnly, timeout: 1000 });
+    this.#connection = new DatabaseSync(location, { readOnly: this.#isReadOnly, timeout: BUSY_TIMEOUT_MS });
     try {
       const [[other] = []] = this.#all("SELECT name FROM sqlite_schema WHERE type = 'table'");
       if (other !== undefined && (await this.tables()).length === 0)
@@ -166,8 +170,7 @@ export class Sqlite implements Database {
     try {
       const bytes = this.#file.walBytes;
       if (bytes <= this.#checkpointBytes || this.#connection?.isTransaction !== false) return;
-      const [[, frames, moved] = []] = this.#all('PRAGMA wal_checkpoint(PASSIVE)');
-      const isHeldUp = frames !== moved && bytes >= WAL_WARNING_BYTES;
+      const isHeldUp = !this.#checkpoint() && bytes >= WAL_WARNING_BYTES;
       if (isHeldUp && !this.#hasWarnedOfWal)
         this.#warn(
           `${this.#file.path}-wal has grown to ${bytes} bytes: stop the program that holds a read transaction open on the database`,
@@ -176,7 +179,42 @@ export class Sqlite implements Database {
     } catch (cause) {
       const error = this.#errorOf(cause);
       if (error.category === 'damaged') this.#damage = error;
+      if (this.#erasure !== null) this.#disconnect();
     }
+  }
+
+  /** Copies the WAL into the database. Returns false if another connection prevents that. */
+  #checkpoint(): boolean {
+    const [[isBusy, frames, moved] = []] = this.#all('PRAGMA wal_checkpoint(PASSIVE)');
+    if (isBusy || frames !== moved) return false;
+    this.#erasure?.scrubber.noteChanges(frames as number);
+    return true;
+  }
+
+  isScrubbing(id: string): boolean {
+    return this.#erasure?.id === id;
+  }
+
+  /** Empties the WAL, and overwrites unused bytes of the database for about `sliceMs` (S41). */
+  async scrub(id: string, sliceMs: number): Promise<ErasureProgress> {
+    if (!this.isScrubbing(id)) {
+      this.#disconnect();
+      await this.#connect();
+      this.#erasure = { id, scrubber: new Scrubber(this.#file.path) };
+    }
+    if (!this.#checkpoint()) return 'blocked';
+    // Waiting for another program's reader would delay the batches.
+    this.#connection?.exec(
+      `PRAGMA busy_timeout = 0; PRAGMA wal_checkpoint(TRUNCATE); PRAGMA busy_timeout = ${BUSY_TIMEOUT_MS}`,
+    );
+    await this.begin('write');
+    const isWalEmpty = this.#file.walBytes === 0;
+    const isDone = isWalEmpty && this.#erasure?.scrubber.step(performance.now() + sliceMs);
+    // SQLite would otherwise write the old bytes back from its cache.
+    this.#connection?.exec('COMMIT; PRAGMA shrink_memory');
+    if (!isDone) return isWalEmpty ? 'more' : 'blocked';
+    this.#disconnect();
+    return 'done';
   }
 
   /**
@@ -221,6 +259,8 @@ export class Sqlite implements Database {
     this.#snapshot = null;
     this.#statements.clear();
     connection?.close();
+    this.#erasure?.scrubber.close();
+    this.#erasure = null;
   }
 
   close(): void {

@@ -23,6 +23,8 @@ export interface SimCopy extends StoredCopy {
   readonly rows: ReadonlyMap<string, SimRow>;
 }
 
+const NO_ERASURE = { id: '', keys: [], stepsLeft: 0 };
+
 export class SimDatabase {
   /** The stored copy of each partition. Copies are immutable, so a write replaces the entry. */
   copies: Map<number, SimCopy> = new Map();
@@ -38,6 +40,8 @@ export class SimDatabase {
   wasHarmed = false;
   /** The keys whose rows were saved to a backup file before being overwritten or dropped (S19). */
   readonly rescued: string[] = [];
+  /** The latest erasure. It leaves the values of the `keys` that were stored when it started (S41). */
+  erasure: { readonly id: string; readonly keys: readonly string[]; stepsLeft: number } = NO_ERASURE;
   #owner: StoreIdentity | null = null;
   /** The highest revision that was ever committed for each partition. */
   readonly #highest: Map<number, Revision> = new Map();

@@ -11,6 +11,7 @@ import {
   type BatchPart,
   type BatchResult,
   type Claim,
+  type ErasureProgress,
   type HeartbeatRow,
   type ReadResult,
   type Rescue,
@@ -37,6 +38,7 @@ const STATEMENT_MS = 30_000;
 /** The maximum time that the simulated store takes to compare one partition. */
 const COMPARISON_MS_MAX = 1200;
 const LOCK_POLL_MS = 50;
+const ERASURE_STEPS = 20;
 
 export function simStore(kind: StoreKind, machine: MachineStore, process: SimProcess): Store {
   return kind === 'local' ? new SimStore('local', machine, process) : new SimStore('shared', machine, process);
@@ -213,6 +215,24 @@ class SimStore<Kind extends StoreKind> {
       if (this.#machine.is('full')) throw new StoreError('transient', 'the disk is full');
       this.#database.rosters = rosters;
     });
+  }
+
+  startErasure(id: string): Promise<boolean> {
+    return this.#call(async () => {
+      await this.#step();
+      const database = this.#database;
+      if (database.erasure.id !== id) {
+        const keys = [...database.copies.values()].flatMap(({ rows }) => [...rows.keys()]);
+        database.erasure = { id, keys, stepsLeft: ERASURE_STEPS };
+      }
+      return database.erasure.stepsLeft > 0;
+    });
+  }
+
+  async continueErasure(): Promise<ErasureProgress> {
+    await this.#step();
+    this.#database.erasure.stepsLeft -= 1;
+    return this.#database.erasure.stepsLeft > 0 ? 'more' : 'done';
   }
 
   async setAside(): Promise<string> {

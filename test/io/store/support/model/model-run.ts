@@ -1,6 +1,6 @@
 /**
- * Applies one seed's writes, merges, faults, restarts and settings to a real SQLite store, and compares it with a Map
- * (S1, S34, S38). `npx node test/io/store/support/model/model-run.ts FIRST COUNT` runs any seeds.
+ * Applies one seed's writes, merges, erasures, faults, restarts and settings to a real SQLite store, and compares it with a Map
+ * (S1, S34, S38, S41). `npx node test/io/store/support/model/model-run.ts FIRST COUNT` runs any seeds.
  */
 import assert from 'node:assert/strict';
 import { existsSync, mkdtempDisposableSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,6 +11,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { MERGE_BY_SIZE } from '../../../../../src/base/merge-delay.ts';
 import { Prng } from '../../../../../src/base/prng.ts';
 import { RowReader } from '../../../../../src/durable/stored-rows.ts';
+import { defaultLimits } from '../../../../../src/io/store/messages.ts';
 import { FILE_SUFFIXES } from '../../../../../src/io/store/sqlite-file.ts';
 import { KEY_START_BYTES, LOG_FORMAT, STORE_FORMAT } from '../../../../../src/io/store/tables.ts';
 import { USER } from '../stores.ts';
@@ -99,6 +100,8 @@ class ModelRun {
       await this.#finishMerges();
       await this.#close();
       await this.#checkRows();
+      await this.#erase();
+      await this.#checkRows();
     } catch (cause) {
       throw new Error(`seed ${this.#random.seed}, step ${steps.length} (${steps.at(-1)}): ${cause}`, { cause });
     } finally {
@@ -136,10 +139,14 @@ class ModelRun {
     if (this.#load.chance(0.6)) await this.#checkRows();
   }
 
-  #planFault(): void {
+  #planFault(where?: RegExp): void {
     const load = this.#load;
     const skipped = this.#random.below(load.pick([2, 8, 60]));
-    this.#store.fault = { kind: load.pick(['kill', 'failure'] as const), where: load.pick(FAULT_PLACES), skipped };
+    this.#store.fault = {
+      kind: load.pick(['kill', 'failure'] as const),
+      where: where ?? load.pick(FAULT_PLACES),
+      skipped,
+    };
   }
 
   #changeSetting(): void {
@@ -213,6 +220,35 @@ class ModelRun {
     await this.#recover(attempted);
   }
 
+  /** Erases the store between further writes and faults, and checks that no earlier value is left in its files. */
+  async #erase(): Promise<void> {
+    const id = 'the erasure';
+    for (let batches = 0; batches < 5; batches += 1) await this.#write();
+    const rows = [...this.#model.values()].flatMap((copy) => [...copy.rows.values()]);
+    const obsolete = valuesIn(this.#files()).difference(valuesIn(rows));
+    for (let steps = 0, progress: string | null = null; progress !== 'done'; steps += 1) {
+      if (steps < 20 && this.#load.chance(0.5)) await this.#write();
+      if (steps === 20) {
+        this.#store.fault = null;
+        // Steps of one page would make the rest slow.
+        Object.assign(this.#load.limits, { sliceMs: defaultLimits.sliceMs });
+      } else if (steps < 20 && this.#load.chance(0.2)) this.#planFault(/^erase/);
+      const store = this.#store;
+      const isPending = await store.complete(store.port.startErasure(id));
+      progress = isPending === false ? 'done' : isPending && (await store.complete(store.port.continueErasure(id)));
+      assert.notEqual(progress, 'blocked');
+      if (progress === null || store.isKilled) await this.#recover(this.#model);
+    }
+    assert.deepEqual([...valuesIn(this.#files()).intersection(obsolete)], [], 'the files retain erased values');
+    assert.equal(this.#select(`integrity_check = 'ok' FROM pragma_integrity_check`), 1);
+    if (obsolete.size > 0) this.#count('erased values');
+  }
+
+  #files(): Buffer[] {
+    const paths = FILE_SUFFIXES.map((suffix) => this.#store.path + suffix);
+    return paths.filter((path) => existsSync(path) && !path.endsWith('-shm')).map((path) => readFileSync(path));
+  }
+
   async #close(): Promise<void> {
     const isUndisturbed = this.#store.fault === null;
     await this.#store.complete(this.#store.port.close());
@@ -264,6 +300,15 @@ class ModelRun {
       compareRows(Buffer.concat(pages), new Map(copy?.rows));
     }
   }
+}
+
+/** Returns the random numbers that `Workload` repeats in its values. */
+function valuesIn(chunks: readonly Uint8Array[]): Set<string> {
+  return new Set(
+    Buffer.concat(chunks)
+      .toString('latin1')
+      .match(/(?<=\xa9)\d{8,}(?=\0\xc3)/g),
+  );
 }
 
 /** Checks that `rows` are exactly the expected ones, in key order. It empties `expected`. */
