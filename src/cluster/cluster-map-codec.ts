@@ -25,6 +25,7 @@ import {
   ADDRESS,
   CLUSTER_TEXT,
   EPOCH_MAX,
+  ERASURE_TOKENS_MAX,
   HEALTHS,
   INCARNATION,
   LOSS_CHOICES,
@@ -46,6 +47,7 @@ import {
 import { itemsOfStore, readStore } from './store-codec.ts';
 import {
   DOWNTIME_VERSION,
+  ERASURE_VERSION,
   GUARDED_UPGRADE_VERSION,
   HEALING_VERSION,
   LEASE_BOUNDS_VERSION,
@@ -68,7 +70,7 @@ const LIST_MAX: number = SLOT_MAX;
 
 /**
  * Format 9 has the fields of format 5, and then any policies. Its number makes the releases that cannot join such a
- * cluster reject the map. Format 10 adds a flag before the optional settings.
+ * cluster reject the map. Format 10 adds a flag before the optional settings, and the erasure before the policies.
  */
 function formatOf({ clusterVersion }: MapSettings): number {
   return Math.min(clusterVersion, clusterVersion < GUARDED_UPGRADE_VERSION ? OPTIONAL_SETTINGS_VERSION : FORMAT);
@@ -82,8 +84,18 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   if (format < HEALING_VERSION) return bytesOfJson(items);
   const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
   const leases = format < LEASE_BOUNDS_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
+  const { erasure } = clusterMap;
+  const erased = format < ERASURE_VERSION ? [] : [erasure?.version ?? 0, erasure?.tokens ?? []];
   const policies = clusterMap.policies === undefined ? [] : [itemOfPolicies(clusterMap.policies)];
-  return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases, ...policies]);
+  return bytesOfJson([
+    ...items,
+    clusterMap.unplacedSince,
+    clusterMap.removed,
+    ...store,
+    ...leases,
+    ...erased,
+    ...policies,
+  ]);
 }
 
 /** Decodes a cluster map from a Raft snapshot. Returns null if the bytes are malformed or the map is inconsistent. */
@@ -98,6 +110,10 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const removed = format < HEALING_VERSION ? [] : fields.integers(NODE_ID_MAX, REMOVED_MAX);
   const store = format < STORE_VERSION ? null : readStore(fields);
   const leases = format < LEASE_BOUNDS_VERSION ? null : readLeaseBounds(fields, version);
+  const erasure =
+    format < ERASURE_VERSION
+      ? null
+      : { version: fields.integer(version), tokens: fields.integers(Number.MAX_SAFE_INTEGER, ERASURE_TOKENS_MAX) };
   const policies = format < POLICIES_VERSION || fields.isAtEnd ? null : readPolicies(fields);
   if (!fields.isComplete || settings === null) return null;
   if (format > OPTIONAL_SETTINGS_VERSION && format !== formatOf(settings)) return null;
@@ -111,6 +127,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     removed,
     ...(store && { store }),
     ...(leases && { leases }),
+    ...(erasure !== null && erasure.version > 0 && { erasure }),
     ...(policies && { policies }),
   };
   return isConsistent(clusterMap) ? clusterMap : null;

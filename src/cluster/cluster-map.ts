@@ -247,6 +247,11 @@ export interface ClusterMap {
   readonly leases?: readonly LeaseBound[];
   /** The policies of key prefixes, sorted by the prefix's bytes. Absent if there is none. Since cluster version 9. */
   readonly policies?: readonly Policy[];
+  /**
+   * The map version of the latest request to erase deleted values from the nodes' files, and the random tokens by which
+   * the clients of recent requests recognize theirs (S41). Since cluster version 10.
+   */
+  readonly erasure?: { readonly version: number; readonly tokens: readonly number[] };
   /** The IDs of the nodes that operators removed most recently, oldest first. These nodes cannot rejoin (H12). */
   readonly removed: readonly NodeId[];
 }

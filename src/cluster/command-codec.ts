@@ -66,6 +66,8 @@ function itemsOf(command: Command): readonly unknown[] {
     }
     case 'raise-epochs':
       return [command.kind, command.epoch];
+    case 'erase':
+      return [command.kind, command.token];
     case 'admit':
       return [command.kind, command.slot, command.incarnation];
     case 'drain':
@@ -145,6 +147,8 @@ function readCommand(fields: JsonFields): Command | null {
       };
     case 'raise-epochs':
       return { kind, epoch: fields.integer(EPOCH_MAX) };
+    case 'erase':
+      return { kind, token: fields.integer() };
     case 'admit':
       return { kind, ...readMember(fields) };
     case 'drain':

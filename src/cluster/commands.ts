@@ -14,6 +14,7 @@ import {
   COMMAND_BATCHES_VERSION,
   DEFAULT_STORE_VERSION,
   DOWNTIME_VERSION,
+  ERASURE_VERSION,
   EVICTION_VERSION,
   HEALING_VERSION,
   LEASE_BOUNDS_VERSION,
@@ -223,6 +224,12 @@ export interface RaiseEpochsCommand {
   readonly epoch: number;
 }
 
+/** Makes every node erase the values that have been deleted so far from its files (S41). */
+export interface EraseCommand {
+  readonly kind: 'erase';
+  readonly token: number;
+}
+
 export type Command =
   | JoinCommand
   | HealthCommand
@@ -235,6 +242,7 @@ export type Command =
   | BatchCommand
   | PlaceCommand
   | RaiseEpochsCommand
+  | EraseCommand
   | LeaseBoundsCommand
   | UpgradeCommand
   | SettingsCommand
@@ -257,6 +265,8 @@ export function versionNeededBy(command: Command): number {
       return COMMAND_BATCHES_VERSION;
     case 'admit':
       return STANDBY_VERSION;
+    case 'erase':
+      return ERASURE_VERSION;
     case 'raise-epochs':
       return RAISED_EPOCHS_VERSION;
     case 'lease-bounds':

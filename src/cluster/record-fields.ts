@@ -28,3 +28,5 @@ export const LOSS_CHOICES = ['stop', 'empty'] as const;
 export const LOSS_SETTINGS = ['stop', 'empty', 'auto'] as const;
 export const PRIMARY_CHOICES = ['together', 'spread'] as const;
 export const VERSION_MAX = 0xffff;
+/** The number of concurrent requests to erase that the cluster map can tell apart (S41). */
+export const ERASURE_TOKENS_MAX = 64;

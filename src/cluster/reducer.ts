@@ -18,6 +18,7 @@ import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, place } from './partition-changes.ts';
 import { changePolicy } from './policy-changes.ts';
+import { ERASURE_TOKENS_MAX } from './record-fields.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
@@ -61,6 +62,8 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
       return changePolicy(clusterMap, command);
     case 'raise-epochs':
       return raiseEpochs(clusterMap, command);
+    case 'erase':
+      return { clusterMap: withErasure(clusterMap, command.token), refused: null };
     case 'lease-bounds':
       return changeLeaseBounds(clusterMap, command);
     case 'place':
@@ -70,6 +73,14 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
     default:
       return applyToPartitions(clusterMap, [command]);
   }
+}
+
+/** Records a request to erase, unless it repeats a recent one (S41). */
+function withErasure(clusterMap: ClusterMap, token: number): ClusterMap {
+  const version = clusterMap.version + 1;
+  const recent = clusterMap.erasure?.tokens ?? [];
+  if (recent.includes(token)) return clusterMap;
+  return { ...clusterMap, version, erasure: { version, tokens: [...recent, token].slice(-ERASURE_TOKENS_MAX) } };
 }
 
 /** Runs `edit` on a draft of the map, and discards the draft if `edit` returns a reason for rejecting the command. */

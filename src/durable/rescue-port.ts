@@ -4,6 +4,8 @@
  */
 
 export const RESCUE_SUFFIX = '.rescue';
+/** The first bytes of a rescue file. */
+export const RESCUE_MAGIC: Uint8Array = new TextEncoder().encode('KVRESCUE');
 
 /** A directory of rescue files. A method that fails rejects with a `StoreError` that names the file and the cause. */
 export interface RescueFolder {

@@ -31,6 +31,7 @@ import { identityOf, NodeContext } from './context.ts';
 import { ControlPlane } from './control/control-plane.ts';
 import type { ControlHost, ControlStatus } from './control/host.ts';
 import { DataPlane } from './data-plane.ts';
+import type { Erasure } from './durable/erasure.ts';
 import { CommanderDuties } from './duties/commander-duties.ts';
 import { Departure } from './duties/graceful-leave.ts';
 import { hasGainedSecondMember, logFullRestart, logLost, logMembers } from './duties/member-log.ts';
@@ -62,6 +63,7 @@ export class Node implements ControlHost, PeerHost {
   readonly dataPlane: DataPlane;
   readonly requestStats: RequestStats;
   readonly top: TopRequests;
+  readonly erasure: Erasure;
   readonly memoryReport: MemoryReport;
   /** Called when the node hits a fatal error. The program that runs the node is responsible for stopping it. */
   onFailure: ((error: KeyvalError) => void) | null = null;
@@ -105,6 +107,7 @@ export class Node implements ControlHost, PeerHost {
       transfer: (partition, to) => void this.#duties.transfer(partition, to),
     });
     this.#duties = new CommanderDuties(context, this.dataPlane.handOvers, this.dataPlane.leases.health);
+    this.erasure = this.dataPlane.durability.erasure;
     this.requestStats = new RequestStats(ports.clock);
     this.top = new TopRequests(context, this.requestStats.sampler);
     this.#requests = new RequestHandler(this);

@@ -46,6 +46,8 @@ export interface NodePorts {
   readonly progressFile?: ProgressFile;
   /** The folder in which a stopping node saves writes that did not reach the durable store. */
   readonly rescueFolder?: RescueFolder;
+  /** Returns the files that may contain values, except those of a local store that is in use (S41). */
+  findLeftFiles?(isStoreInUse: boolean): Promise<string[]>;
   /** The current TLS certificate. `expiresAtMs` is a Unix time in milliseconds. */
   readonly certificate?: CertificateFacts;
   /** Opens a writer that routes each key to its primary, as a client does. It is called on the first bulk import. */

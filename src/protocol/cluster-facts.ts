@@ -49,10 +49,27 @@ export type ClusterRequest =
   /** Raises the epoch of every partition before a restore. Repeated until the reply says that it is done. */
   | ({ readonly command: 'raise-epochs' } & EpochsChange)
   /**
+   * Reports how far the node has erased deleted values from its files. With a random `token`, it also requests a new
+   * erasure on all nodes, and the client repeats it until the reply has `requested`.
+   */
+  | { readonly command: 'erase'; readonly token?: number }
+  /**
    * Forces a recovery by making the receiving node the only Raft voter. With `isTrial`, the node only describes the
    * consequences and changes nothing.
    */
   | { readonly command: 'reform'; readonly isTrial: boolean };
+
+/** The reply to `erase`. An erasure is identified by the version of the cluster map that recorded it. */
+export interface ErasureAnswer {
+  /** The latest erasure in the node's cluster map. It is absent until the map has the request's token, if any. */
+  readonly requested?: number;
+  /** The latest erasure that the node has completed, which includes all earlier ones, or 0. */
+  readonly erased: number;
+  /** What keeps the node from erasing, or null if nothing does. */
+  readonly obstacle: string | null;
+  /** The files that the erasure has left, although they may contain values. */
+  readonly files: readonly string[];
+}
 
 /** The reply to a request for the policies. */
 export interface PoliciesAnswer {

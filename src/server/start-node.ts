@@ -29,6 +29,7 @@ import { machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
 import { processFacts } from '../io/process/process-memory.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
+import { findLeftFiles } from '../io/store/left-files.ts';
 import { type NodeStore, nodeStore } from '../io/store/node-store.ts';
 import { hasDefaultStore } from '../io/store/store-record.ts';
 import { LivenessThread } from '../io/threads/liveness-thread.ts';
@@ -227,6 +228,7 @@ function run(
     diskFacts: () => running.disks?.facts ?? [],
     isStateDirectoryMissing: () => running.disks?.isDirectoryMissing ?? false,
     ...stored?.ports,
+    findLeftFiles: (isInUse) => findLeftFiles(directory?.path ?? null, stored?.path ?? null, isInUse),
     ...(tls && { certificate: tls }),
     openBulkWriter: () => bulkWriter(running),
     processFacts,

@@ -1,20 +1,45 @@
-/** `keyval history --purge` deletes the previous values of the selected keys. */
+/** `keyval history --purge` deletes the previous values of the selected keys, and has the nodes erase them (S41). */
 import { counted } from '../../base/counted.ts';
+import { eraseDeletedValues, type NodeErasure } from '../../client/admin/erasure.ts';
 import { forEachInBatches, skipEphemeralKey } from '../../client/requests/delete-prefix.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { type Format, oneLine, printResult } from '../shared/output.ts';
-import { note } from '../shared/streams.ts';
+import { note, unlessReaderGone } from '../shared/streams.ts';
+import type { Values } from '../shared/values.ts';
 import { listRecords } from './listed-keys.ts';
 import { noMatchText, type Selection, withState } from './selection.ts';
 
-export async function purge(
-  client: BytesClient,
-  selection: Selection,
-  format: Format,
-  isDryRun: boolean,
-): Promise<void> {
+/** How long a node may make no progress by default. A backup in `behind` mode stores a delete only after 5 s. */
+const PATIENCE_MS = 15_000;
+const SLOW_MS = 10_000;
+
+export async function purge(client: BytesClient, selection: Selection, format: Format, values: Values): Promise<void> {
+  const isDryRun = values.flag('dry-run');
   if (!isDryRun) client.dispatcher.announcements.add('purge-history', selection.name);
+  const purged = await deleteRecords(client, selection, isDryRun);
+  if (purged === 0) note(noMatchText(selection, 'version'));
+  const [document, versions] = [{ ...selection.field, purged }, counted(purged, 'version')];
+  if (isDryRun)
+    return printResult(
+      format,
+      { ...document, dryRun: true },
+      `nothing was purged; without --dry-run, this purges ${versions}`,
+    );
+  const { unconfirmed, left, failure } = await erase(client, values.durationMs('timeout') ?? PATIENCE_MS);
+  await unlessReaderGone(printResult(format, { ...document, unconfirmed, left }, `purged ${versions}`));
+  for (const { node, file } of left)
+    note(
+      node === null
+        ? `${file} retains deleted values in its own files; PostgreSQL removes them from its tables with VACUUM FULL`
+        : `${node} has left ${file}, which may contain the values; delete it unless you need it`,
+    );
+  for (const { node, reason } of unconfirmed) note(`${node} has not confirmed that it erased the values: ${reason}`);
+  if (failure !== null) throw failure;
+}
+
+/** Returns the number of records that it has deleted, or would delete. */
+async function deleteRecords(client: BytesClient, selection: Selection, isDryRun: boolean): Promise<number> {
   let purged = 0;
   await forEachInBatches(listRecords(client, selection), async ({ name, key }) => {
     const onError = (error: KeyvalError): boolean => {
@@ -30,8 +55,45 @@ export async function purge(
       ? error
       : withState(error, 'some versions may have been purged, and it is safe to repeat the command');
   });
-  if (purged === 0) note(noMatchText(selection, 'version'));
-  const verb = isDryRun ? 'nothing was purged; without --dry-run, this purges' : 'purged';
-  const document = { ...selection.field, purged, ...(isDryRun && { dryRun: true }) };
-  await printResult(format, document, `${verb} ${counted(purged, 'version')}`);
+  return purged;
+}
+
+interface Outcome {
+  readonly unconfirmed: readonly Pick<NodeErasure, 'node' | 'reason'>[];
+  /** The files that may still contain the values. A PostgreSQL store is listed by its name, without a node. */
+  readonly left: readonly { readonly node: string | null; readonly file: string }[];
+  readonly failure: KeyvalError | null;
+}
+
+async function erase(client: BytesClient, patienceMs: number): Promise<Outcome> {
+  using _ = setTimeout(() => note('the nodes are erasing their files, and continue if you stop this command'), SLOW_MS);
+  const [{ nodes }, result] = await Promise.all([
+    client.status(),
+    eraseDeletedValues(client.dispatcher, patienceMs).catch((error: KeyvalError) => error),
+  ]);
+  const stores = nodes.flatMap((one) => (one.state === 'up' && one.keptIn === 'store' ? (one.store?.name ?? []) : []));
+  const database = stores.find((name) => !name.startsWith('sqlite:'));
+  const left: Outcome['left'] = [
+    ...(database === undefined ? [] : [{ node: null, file: database }]),
+    ...(result instanceof Error ? [] : result.flatMap(({ node, files }) => files.map((file) => ({ node, file })))),
+  ];
+  const hasNoStore = nodes.some((one) => one.state === 'up' && one.store === undefined && one.partitions.primary > 0);
+  if (database !== undefined || hasNoStore) return { unconfirmed: [], left, failure: null };
+  if (result instanceof Error) {
+    const holders = nodes.filter((one) => one.state === 'down' || one.keptIn === 'store');
+    const unconfirmed = holders.map(({ endpoint }) => ({ node: endpoint, reason: 'the request has failed' }));
+    return { unconfirmed, left, failure: requestErrorOf(result) };
+  }
+  const unconfirmed = result.flatMap(({ node, reason }) => (reason === null ? [] : [{ node, reason }]));
+  const text = `the versions are deleted, but may remain in the files of ${counted(unconfirmed.length, 'node')}; each node erases them when it can, and repeating the command confirms that`;
+  return { unconfirmed, left, failure: unconfirmed.length === 0 ? null : new KeyvalError('KV_AMBIGUOUS', text) };
+}
+
+function requestErrorOf(cause: KeyvalError): KeyvalError {
+  const isTooOld = cause.code === 'KV_VERSION' || cause.code === 'KV_BAD_REQUEST';
+  const advice = isTooOld
+    ? 'erasing them requires cluster version 10, so complete the upgrade and repeat the command'
+    : `${cause.message}; repeat the command to erase them`;
+  const text = `the versions are deleted, but remain in the nodes' files: ${advice}`;
+  return new KeyvalError(isTooOld ? 'KV_VERSION' : cause.code, text, { cause });
 }

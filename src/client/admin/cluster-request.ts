@@ -38,6 +38,7 @@ export function requestCluster<T>(
 /** Returns true if the request may change the cluster, so that its outcome is unknown when the reply is lost. */
 function changesCluster(request: ClusterRequest): boolean {
   if (request.command === 'reform' || request.command === 'policy') return !request.isTrial;
+  if (request.command === 'erase') return request.token !== undefined;
   return !['status', 'members', 'partitions', 'policies'].includes(request.command);
 }
 

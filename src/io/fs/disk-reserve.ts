@@ -21,7 +21,7 @@ const MIB = 1024 * 1024;
  * start with `lock`, because every release accepts such files in a state directory.
  */
 const SPARES = [1, 2, 3, 4].map((number) => `lock-reserve-${number}`);
-const RESCUE_SPARE = 'lock-reserve-rescue';
+export const RESCUE_SPARE = 'lock-reserve-rescue';
 const HEADROOM_BYTES = MIB;
 const RESCUE_BYTES = 64 * MIB;
 /** The first step by which the spares grow. It is small, so that they do not slow a node's start. */

@@ -28,6 +28,8 @@ export interface NodeStore {
   };
   /** The folder of a named SQLite store, or null if there is none. */
   readonly folder: string | null;
+  /** The file of `store`, or null if that is no SQLite store. */
+  readonly path: string | null;
   close(): Promise<void>;
 }
 
@@ -71,6 +73,7 @@ export function nodeStore(
       rescueFolder: new DiskRescueFolder(rescueFolder, reserve, log),
       ...(progressFile && { progressFile }),
     },
+    path,
     folder: path === null || isDefault ? null : dirname(path),
     close: async () => void (await Promise.all([store?.close(), previousStore?.close(), progressFile?.close()])),
   };

@@ -24,6 +24,7 @@ import type {
   ClusterRequest,
   EpochsAnswer,
   EpochsChange,
+  ErasureAnswer,
   MembersAnswer,
   PartitionsAnswer,
   PoliciesAnswer,
@@ -34,12 +35,13 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
-import type { User } from '../access/user.ts';
+import { ALL_KEYS, type User } from '../access/user.ts';
 import type { AuditTrail } from '../audit/audit-trail.ts';
 import { auditAnnouncement, auditClusterRequest } from '../audit/cluster-actions.ts';
 import { RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import { replyDocument, replyFail } from '../connection/reply.ts';
 import type { ControlStatus } from '../control/host.ts';
+import type { Erasure } from '../durable/erasure.ts';
 import {
   addressOf,
   clusterSummary,
@@ -70,6 +72,7 @@ export interface ClusterHost {
   readonly protocolVersion: number;
   readonly onRedisQuery?: RedisQueryHandler | null;
   readonly top?: TopRequests;
+  readonly erasure?: Pick<Erasure, 'status' | 'admitProposal'>;
   controlStatus(): ControlStatus;
   /** Sends a command to the commander. There is no reply, so the caller must watch the cluster map for the result. */
   propose(command: Command): void;
@@ -184,6 +187,7 @@ const requestSchema = v.variant('command', [
   }),
   v.object({ command: v.literal('load'), acceptsLoss: v.boolean() }),
   v.object({ command: v.literal('raise-epochs'), above: natural, isAboveClock: v.boolean(), isTrial: optionalFlag }),
+  v.object({ command: v.literal('erase'), token: v.exactOptional(natural) }),
   v.object({ command: v.literal('reform'), isTrial: v.boolean() }),
 ]);
 
@@ -218,6 +222,7 @@ export type ClusterAnswer =
   | TransferAnswer
   | SettingsAnswer
   | EpochsAnswer
+  | ErasureAnswer
   | RecoveryAnswer;
 
 /**
@@ -256,6 +261,8 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest,
       const command = raiseEpochsCommand(mapOf(host), request, host.context.ports.clock.unixMs());
       return { ...proposeIfNeeded(host, command, request.isTrial), epoch: command.epoch };
     }
+    case 'erase':
+      return erase(host, request.token, user);
     case 'reform':
       return recover(host, request.isTrial);
   }
@@ -368,6 +375,17 @@ function proposeIfNeeded(host: ClusterHost, command: Command | null, isTrial = f
   if (refused !== null) throw usage(refused);
   if (after !== clusterMap && !isTrial) host.propose(command);
   return { isDone: after === clusterMap };
+}
+
+function erase(host: ClusterHost, token: number | undefined, user: User | null | undefined): ErasureAnswer {
+  const { erasure } = host;
+  if (erasure === undefined) throw malformed();
+  const recorded = mapOf(host).erasure;
+  const status = { ...erasure.status, ...(host.controlStatus().leader === '' && { obstacle: 'it has no commander' }) };
+  if (token === undefined || recorded?.tokens.includes(token)) return { ...status, requested: recorded?.version ?? 0 };
+  const isAdmitted = !user || user.may('admin', ALL_KEYS) || erasure.admitProposal();
+  proposeIfNeeded(host, { kind: 'erase', token }, !isAdmitted);
+  return status;
 }
 
 function handOverError(partition: number, why: string): KeyvalError {

@@ -42,6 +42,8 @@ function rejectionOf(user: User, request: ClusterRequest | LockRequest): string 
     case 'partitions':
     case 'policies':
       return null;
+    case 'erase':
+      return user.mayAnywhere('write') ? null : `user '${user.name}' needs the permission 'write' for at least one key`;
     case 'locks':
       return checkView(keyBytesOf(request.prefix) ?? ALL_KEYS);
     case 'lock':

@@ -30,6 +30,7 @@ import type { Replicator } from '../replication/replicator.ts';
 import { awaitedSource } from './copy-loader.ts';
 import type { CopyPreloader } from './copy-preloader.ts';
 import { DurablePartition } from './durable-partition.ts';
+import { Erasure } from './erasure.ts';
 import { AWAITS_VERSION, decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
 import { trimNotes } from './notes-budget.ts';
 import { OrderlyStop } from './orderly-stop.ts';
@@ -54,6 +55,7 @@ export class Durability implements Flushable {
   readonly changed: ChangeFlag = { isSet: true };
   readonly orderlyStop: OrderlyStop;
   readonly selection: StoreSelection;
+  readonly erasure: Erasure;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   readonly #ages: StaleReads;
@@ -91,6 +93,7 @@ export class Durability implements Flushable {
     this.#transfer = transfer;
     this.selection = new StoreSelection(context, (store) => new OwnStore(context, store, partitions, this));
     this.#settling = new Settling(context, this.#send);
+    this.erasure = new Erasure(context, ages);
     this.#log = new StoreLog(context);
     this.orderlyStop = new OrderlyStop(context, this.selection, this, replicator, this.#send);
   }
@@ -372,6 +375,11 @@ export class Durability implements Flushable {
     if (isRound) this.selection.tick(clusterMap);
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
+    this.erasure.tick(
+      clusterMap,
+      clusterMap.store?.kind === 'local' ? this.#activeStore : null,
+      this.durablePartitions,
+    );
     if (clusterMap.store === undefined) return;
     this.#settling.tick(this.durablePartitions, clusterMap, this.#failure, this.#activeStore?.outageMs ?? 0, isRound);
     if (this.#activeStore === null && !this.isThrough) this.#settling.outdateCopies(this.durablePartitions, clusterMap);

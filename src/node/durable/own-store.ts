@@ -79,6 +79,8 @@ export class OwnStore {
   #mayHaveOtherWork = true;
   /** The damage that the journal had when the local store was last read. */
   #journalDamage: string | undefined;
+  /** The job that `runNext` has requested, until it starts. */
+  #requestedJob: Job | null = null;
 
   constructor(context: NodeContext, store: Store, partitions: Partitions, host: Durability) {
     this.#context = context;
@@ -133,6 +135,19 @@ export class OwnStore {
     if (due === null || this.#mayHaveOtherWork || !session.knowsCopies) return this.startNextJob();
     this.#awaitedBatch = due;
     void session.run(() => writer.write(due));
+  }
+
+  /** Runs `call` as the next job, once the store works. Its failure counts as a failure of the store. */
+  runNext<T>(call: () => Promise<T>): Promise<T> {
+    return new Promise((resolve) => {
+      this.#requestedJob = async () => {
+        this.#requestedJob = null;
+        const result = call();
+        resolve(result);
+        await result;
+      };
+      this.startNextJob();
+    });
   }
 
   #onJobEnded(): void {
@@ -241,6 +256,7 @@ export class OwnStore {
 
   #nextJob(): Job | null {
     if (this.session.damage !== null) return this.loader.nextJob();
+    if (this.#requestedJob !== null) return this.#requestedJob;
     const loading = this.loader.nextJob() ?? this.preloader?.nextJob() ?? null;
     const { clusterMap, control } = this.#context;
     const roster = loading === null ? this.rosters?.updateJob(clusterMap as ClusterMap, control.nodeId) : null;

@@ -15,10 +15,9 @@ import * as v from 'valibot';
 import { readU16, readU32, startsWith, writeU16, writeU32 } from '../../base/bytes.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import { EPOCH_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
-import type { RescueFolder } from '../../durable/rescue-port.ts';
+import { RESCUE_MAGIC as MAGIC, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError, type Watermark } from '../../durable/store-port.ts';
 
-const MAGIC: Uint8Array = new TextEncoder().encode('KVRESCUE');
 const FORMAT = 1;
 const OPENING_BYTES: number = MAGIC.length + 2;
 const FRAME_HEAD_BYTES = 8;

@@ -69,7 +69,10 @@ test.serial('history --purge deletes only the well-formed records of its keys, a
   await kv.admin().setPolicy('config/', { history: 'off' });
   const command = 'history --purge --prefix config/';
   t.deepEqual(await run(`${command} --dry-run`), ok('nothing was purged; without --dry-run, this purges 4 versions\n'));
-  t.deepEqual(await run(`${command} --output ndjson`), ok('{"prefix":"config/","purged":4}\n'));
+  t.deepEqual(
+    await run(`${command} --output ndjson`),
+    ok('{"prefix":"config/","purged":4,"unconfirmed":[],"left":[]}\n'),
+  );
   t.deepEqual(Object.keys(await contentOf(kv, '')), [...malformed, ...keys]);
 });
 

@@ -3,13 +3,16 @@
 import test from 'ava';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
+import { type Right, User } from '../../../src/node/access/user.ts';
 import {
   type ClusterHost,
   handleClusterRequest,
   PARTITIONS_PER_REPLY,
   requestOf,
 } from '../../../src/node/admin/cluster-requests.ts';
+import { authorize } from '../../../src/node/admin/command-rights.ts';
 import type { ControlStatus } from '../../../src/node/control/host.ts';
+import { Erasure } from '../../../src/node/durable/erasure.ts';
 import type {
   ClusterRequest,
   ClusterSummary,
@@ -335,6 +338,24 @@ test('H15: status names a zone whose loss would leave the voters without a major
     summaryOf([...zones].reduce((clusterMap, zone, slot) => withMember(clusterMap, slot, { zone }), three))
       .criticalZones;
   t.deepEqual(['aab', 'abc', 'aaa'].map(criticalOf), [['a'], [], []]);
+});
+
+test('S41: a node proposes one erasure a second for users who may write, any number for an admin, and none for others', (t) => {
+  const clusterMap = { ...three, settings: { ...three.settings, clusterVersion: PROTOCOL_VERSION } };
+  const context = { nowMs: 0 };
+  const tokens: unknown[] = [];
+  const erasure = new Erasure(context as never, null as never);
+  const host = hostOf(clusterMap, { erasure, propose: (one) => void tokens.push('token' in one && one.token) });
+  const request = (token: number, ...rights: Right[]): void => {
+    const user = new User('user', Object.fromEntries(rights.map((right) => [right, [right === 'admin' ? '' : 'a/']])));
+    handleClusterRequest(host, authorize(user, { command: 'erase', token }), user);
+  };
+  t.throws(() => request(1, 'read'), { code: 'KV_FORBIDDEN' });
+  for (const token of [2, 3]) request(token, 'write');
+  for (const token of [4, 5]) request(token, 'write', 'admin');
+  context.nowMs += 1000;
+  request(6, 'write');
+  t.deepEqual(tokens, [2, 4, 5, 6]);
 });
 
 test('a trial of raise-epochs, which is not audited, proposes nothing', (t) => {
