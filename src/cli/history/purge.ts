@@ -66,11 +66,13 @@ interface Outcome {
 }
 
 async function erase(client: BytesClient, patienceMs: number): Promise<Outcome> {
-  using _ = setTimeout(() => note('the nodes are erasing their files, and continue if you stop this command'), SLOW_MS);
+  const slow = client.dispatcher.ports.timers.after(SLOW_MS, () =>
+    note('the nodes are erasing their files, and continue if you stop this command'),
+  );
   const [{ nodes }, result] = await Promise.all([
     client.status(),
     eraseDeletedValues(client.dispatcher, patienceMs).catch((error: KeyvalError) => error),
-  ]);
+  ]).finally(() => slow.cancel());
   const stores = nodes.flatMap((one) => (one.state === 'up' && one.keptIn === 'store' ? (one.store?.name ?? []) : []));
   const database = stores.find((name) => !name.startsWith('sqlite:'));
   const left: Outcome['left'] = [
