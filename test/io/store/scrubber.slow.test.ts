@@ -102,3 +102,25 @@ test('a scrub reports a page whose sizes do not add up as damage, and does not c
   await t.throwsAsync(sqlite.scrub('id', Infinity), { message: /damaged at page 2/ });
   t.true(readFileSync(path).subarray(4096).equals(damaged.subarray(4096)));
 });
+
+test("SQLite's cache does not bring back the end of an overflow page that has been scrubbed", async (t) => {
+  const { sqlite, path } = await databaseOf(t, 'PRAGMA journal_mode = WAL');
+  const run = async (text: string, ...values: string[]): Promise<void> => {
+    await sqlite.begin('write');
+    await sqlite.query(text, ...values);
+    await sqlite.query('COMMIT');
+  };
+  // The row needs a part of one overflow page, which is the last page of the file.
+  const value = 'v'.repeat(4200);
+  await run('INSERT INTO keyval_pieces VALUES (1, ?)', `${value}a`);
+  sqlite.close();
+  const file = readFileSync(path);
+  writeFileSync(path, file.fill(SECRET, file.length - 100));
+  await sqlite.scrub('id', 0);
+  // A read would bypass the cache.
+  await run('UPDATE keyval_pieces SET value = ?', `${value}c`);
+  t.is(await sqlite.scrub('id', Infinity), 'more');
+  await run('UPDATE keyval_pieces SET value = ?', `${value}b`);
+  t.is(await sqlite.scrub('id', Infinity), 'done');
+  t.false(readFileSync(path).includes(SECRET));
+});
