@@ -1,4 +1,5 @@
 /** The policies that an operator sets for key prefixes, their limits, and the validation of a change (Q1). */
+import { startsWith } from './bytes.ts';
 import { describeValue } from './option-table.ts';
 import { HISTORY_PREFIX, SCHEDULE_INDEX_PREFIX } from './protected-keys.ts';
 
@@ -8,11 +9,11 @@ export interface Policy {
   readonly prefix: string;
   /** The most memory that the keys may use on each node. */
   readonly quotaBytes?: number;
-  /** The number of previous values that each key retains. */
-  readonly history?: number;
-  /** How long a previous value is retained. It is present together with `history`. */
+  /** The number of previous values that each key retains. `'off'` exempts the keys from a shorter prefix's history. */
+  readonly history?: number | 'off';
+  /** How long a previous value is retained. It is present if `history` is a number. */
   readonly historyTtlMs?: number;
-  /** The Unix time at which `history` or `historyTtlMs` last changed. It is present together with `history`. */
+  /** The Unix time at which `history` or `historyTtlMs` last changed. It is present if `history` is a number. */
   readonly historySinceMs?: number;
 }
 
@@ -42,6 +43,17 @@ const utf8 = new TextEncoder();
 /** Returns what a number of keys count against their quota, if their names and values total `bytes` (Q2). */
 export function quotaCostOf(bytes: number, keys = 1): number {
   return bytes + keys * KEY_OVERHEAD_BYTES;
+}
+
+/**
+ * Returns the policy whose history records `key`, or undefined if there is none or the key is exempt. The longest prefix
+ * with a history setting decides. `policies` must be sorted by prefix, as they are in the cluster map.
+ */
+export function historyPolicyOf(policies: readonly Policy[], key: Uint8Array): Policy | undefined {
+  const policy = policies.findLast(
+    ({ prefix, history }) => history !== undefined && startsWith(key, utf8.encode(prefix)),
+  );
+  return policy?.history === 'off' ? undefined : policy;
 }
 
 /** Returns the reason why a change of the policy for `prefix` is invalid in any cluster, or null. */

@@ -1,7 +1,6 @@
 /** Serves `/history` and `/rollback`, which list, read and restore the previous values of a key. */
-import { startsWith } from '../base/bytes.ts';
 import { parseRecordName } from '../base/history-keys.ts';
-import { HISTORY_MAX } from '../base/policies.ts';
+import { HISTORY_MAX, historyPolicyOf } from '../base/policies.ts';
 import type { Client } from '../client/client.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { type KeyVersion as ListedVersion, requireRecordPrefix } from '../client/requests/history.ts';
@@ -63,8 +62,7 @@ async function listVersions(call: Call): Promise<KeyVersion[]> {
 }
 
 function isRecording({ node, key }: Call): boolean {
-  const policies = node.context.clusterMap?.policies ?? [];
-  return policies.some(({ prefix, history }) => history !== undefined && startsWith(key, Buffer.from(prefix)));
+  return historyPolicyOf(node.context.clusterMap?.policies ?? [], key) !== undefined;
 }
 
 async function sendVersion(call: Call, revision: bigint): Promise<void> {

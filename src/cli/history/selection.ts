@@ -21,7 +21,7 @@ export interface Selection {
   readonly field: Document;
 }
 
-export type HistoryPolicy = Policy & Required<Omit<Policy, 'quotaBytes'>>;
+export type HistoryPolicy = Policy & { history: number; historyTtlMs: number; historySinceMs: number };
 
 /** @throws KeyvalError KV_USAGE unless there is either a key or a prefix; KV_BAD_KEY if the key cannot have a history. */
 export function selectionOf(command: string, operand: string | undefined, values: Values): Selection {

@@ -134,7 +134,7 @@ export class HistoryWatch extends RunPart<RunContext> {
 
   #onSave(model: Model, key: string, state: PartitionState, policies: readonly Policy[]): void {
     const { history, historyTtlMs = 0 } = policyOf(policies, 'history', key) ?? {};
-    if (history === undefined) return this.world.fail(RULE, `'${key}' was saved, although it has no history`);
+    if (typeof history !== 'number') return this.world.fail(RULE, `'${key}' was saved, although it has no history`);
     const current = model.states.get(key) ?? ABSENT;
     const records = recordsIn(state.keys, encoder.encode(`${RECORD_PREFIX}${key}\0`)).get(key) ?? [];
     const before = model.saved.get(key) ?? [];
