@@ -1,12 +1,19 @@
 /** Parses and prints points in time. */
 
-const ZONED_TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:?\d\d)$/;
+/** Matches a zone after a space, as in `+0100` from git, `UTC` from PostgreSQL's log and `+0100 CET` from Go. */
+const SEPARATE_ZONE = / (?:([+-][\d:]+)(?: [A-Z]+)?|UTC|GMT|Z)$/;
 
-/** Parses a time with a zone, such as `2026-03-01T02:30:00Z`, into Unix milliseconds. Returns null if it is invalid. */
+/**
+ * Parses a time with a zone, such as `2026-03-01T02:30:00Z` or `2026-03-01 02:30:00.123456+00`, into Unix milliseconds,
+ * rounded down. Returns null if it is invalid.
+ */
 export function parseZonedTime(text: string): number | null {
-  const [day, ms] = [ZONED_TIME.exec(text)?.[1], Date.parse(text.replace(' ', 'T'))];
-  // Date.parse turns February 30 into a day in March.
-  return day !== undefined && !Number.isNaN(ms) && new Date(day).toISOString().startsWith(day) ? ms : null;
+  try {
+    return Temporal.Instant.from(text.replace(SEPARATE_ZONE, (_, offset = 'Z') => offset)).epochMilliseconds;
+  } catch (error) {
+    if (error instanceof RangeError) return null;
+    throw error;
+  }
 }
 
 /** Formats a Unix time in UTC, with its milliseconds unless they are 0. */
