@@ -2,6 +2,7 @@
  * Finds the Redis collections that are close to their size limit (Y9). It reads the stored values when a report is
  * requested, so writes cost nothing, and the result also covers imports, failovers, expiry and other nodes' gateways.
  */
+import { isRecordName } from '../../base/history-keys.ts';
 import { COLLECTION_BYTES_MAX, HEADER_BYTES, headerOf } from '../../base/packed.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
@@ -28,7 +29,10 @@ export function findNearlyFullCollections(
   for (const partition of primaries) {
     const keys = partition?.state.keys;
     keys?.forEachLarge((value, slot) => {
-      if (value.length > NEARLY_FULL_BYTES && HEADERS.some((header) => header.compare(value, 0, HEADER_BYTES) === 0))
+      if (value.length <= NEARLY_FULL_BYTES) return;
+      const start = keys.keyOffset(slot);
+      if (isRecordName(keys.keyChunk(slot), start, start + keys.keyLength(slot))) return; // A saved version cannot grow.
+      if (HEADERS.some((header) => header.compare(value, 0, HEADER_BYTES) === 0))
         found.push({ keys, slot, bytes: value.length });
     });
   }
