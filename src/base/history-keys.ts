@@ -1,11 +1,14 @@
 /**
- * The names of the records that hold the previous values of keys (Q11). The format is frozen:
+ * The names of the records that hold the previous values of keys (Q11). Clients of 0.5.0 parse them, so the layout is
+ * frozen:
  *
  *     .keyval-history/ | key | 0 u8 | {key}, if the key has no hash tag | numbers | /.keep
  *     numbers: revision of the record, 16 digits | saved revision, 16 digits | Unix time in ms, 12 digits
  *
- * The digits are hexadecimal and in lower case, so a key's records sort from the oldest to the newest.
+ * The digits are hexadecimal and in lower case, so a key's records sort from the oldest to the newest. Format 2 sets
+ * `FORMAT_2_BIT` in the revision of the record, and gives a record with the saved revision 0 one of the `ABSENCE_VALUES`.
  */
+import { compareKeys } from './byte-order.ts';
 import { bytesEqual, copyBytes, endsWith, rangeStartsWith } from './bytes.ts';
 import { HISTORY_PREFIX, KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from './protected-keys.ts';
 
@@ -18,8 +21,20 @@ export const RECORD_SAVED_REVISION = -34;
 export const RECORD_TIME = -18;
 export const REVISION_DIGITS = 16;
 export const TIME_DIGITS = 12;
+/** An operation number has 31 bits, so no revision has this bit. */
+export const FORMAT_2_BIT: number = 2 ** 31;
 
 const utf8 = new TextEncoder();
+
+/** Why a record has no saved value. An ephemeral key counts as `ttl`. Format 1 does not say, so it is `unknown`. */
+export type Absence = 'absent' | 'ttl' | 'unknown';
+
+export const ABSENCE_VALUES: Readonly<Record<Absence, Uint8Array>> = {
+  absent: utf8.encode('absent'),
+  ttl: utf8.encode('ttl'),
+  unknown: new Uint8Array(0),
+};
+
 const PREFIX: Uint8Array = utf8.encode(HISTORY_PREFIX);
 const SUFFIX: Uint8Array = utf8.encode(KEEP_SUFFIX);
 const SCHEDULE_INDEX: Uint8Array = utf8.encode(SCHEDULE_INDEX_PREFIX);
@@ -115,12 +130,29 @@ export function hasRecordEnding(name: Uint8Array, end: number): boolean {
 /** Returns the parts of a record's name, or null if `name` is not well formed. `key` is a view of `name`. */
 export function parseRecordName(name: Uint8Array): RecordName | null {
   if (!isRecordName(name)) return null;
-  const halfAt = (at: number): bigint => BigInt(readDigits(name, name.length + at, REVISION_DIGITS / 2));
   return {
     key: name.subarray(PREFIX.length, name.indexOf(0)),
-    revision: (halfAt(RECORD_SAVED_REVISION) << 32n) | halfAt(RECORD_SAVED_REVISION + REVISION_DIGITS / 2),
+    revision: readRevision(name, RECORD_SAVED_REVISION),
     timeMs: readDigits(name, name.length + RECORD_TIME, TIME_DIGITS),
   };
+}
+
+/**
+ * Returns whether this cluster has certainly saved a record in format 2. `revision` is that of the key `name`. The bit
+ * alone is no proof, because a name in format 1 inherits it if it is raised above an imported one.
+ */
+export function isFormat2(name: Uint8Array, revision: bigint): boolean {
+  return readRevision(name, RECORD_NUMBERS) === revision + BigInt(FORMAT_2_BIT);
+}
+
+function readRevision(name: Uint8Array, offset: number): bigint {
+  const halfAt = (at: number): bigint => BigInt(readDigits(name, name.length + at, REVISION_DIGITS / 2));
+  return (halfAt(offset) << 32n) | halfAt(offset + REVISION_DIGITS / 2);
+}
+
+/** Interprets the value of a record whose saved revision is 0. */
+export function absenceOf(value: Uint8Array): Absence {
+  return (['absent', 'ttl'] as const).find((kind) => compareKeys(value, ABSENCE_VALUES[kind]) === 0) ?? 'unknown';
 }
 
 /**

@@ -16,10 +16,12 @@ const row = v.object({
 });
 const listed = v.union([text, row]);
 const version = v.object({
-  /** The revision of the saved value, or 0 if the key was absent. */
+  /** The revision of the saved value, or 0 if the key was absent or had a TTL. */
   revision: digits,
   /** The Unix time at which a write replaced this version. */
   replacedAtMs: count,
+  /** True if the revision is 0 because the key had a TTL or was ephemeral. */
+  hadTtl: v.exactOptional(flag),
   /** The size of the value. Absent if the key was absent. */
   bytes: v.exactOptional(count),
   /** Present only if it was requested and is small enough. */

@@ -3,7 +3,11 @@ import { parseRecordName } from '../base/history-keys.ts';
 import { HISTORY_MAX, historyPolicyOf } from '../base/policies.ts';
 import type { Client } from '../client/client.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { type KeyVersion as ListedVersion, requireRecordPrefix } from '../client/requests/history.ts';
+import {
+  type KeyVersion as ListedVersion,
+  MISSING_VERSION_CAUSES,
+  requireRecordPrefix,
+} from '../client/requests/history.ts';
 import { bytesField, type HistoryDocument, type KeyJson, type KeyVersion } from '../documents/key-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { BUFFERED_BYTES_MAX } from '../gateway/clients.ts';
@@ -17,7 +21,7 @@ import { withStreamedRead } from './reads.ts';
 import { sendBytes, sendJson, setContentType } from './responses.ts';
 import { conditionOf, fenceOf, withCondition } from './writes.ts';
 
-/** A key has at most one record more than `HISTORY_MAX`, unless a client has written records itself. */
+/** A key has at most two records more than `HISTORY_MAX`, unless a client has written records itself. */
 const RECORDS_MAX = 2 * HISTORY_MAX;
 
 /** The key that holds a saved value, and the size of that value. */
@@ -48,9 +52,9 @@ async function listVersions(call: Call): Promise<KeyVersion[]> {
   const names = await readRecordNames(call);
   const records = await Promise.all(listed.map(({ revision }) => measure(call, names.get(revision))));
   const versions: KeyVersion[] = [];
-  for (const [index, { revision, replacedAt }] of listed.entries()) {
+  for (const [index, { revision, replacedAt, hadTtl }] of listed.entries()) {
     const record = records[index];
-    const version = { revision: `${revision}`, replacedAtMs: replacedAt.getTime() };
+    const version = { revision: `${revision}`, replacedAtMs: replacedAt.getTime(), ...(hadTtl && { hadTtl }) };
     if (!record) continue; // It has expired or been trimmed since the listing.
     const fits = revision !== 0n && record.size <= spareBytes;
     const found = fits ? await readOutline(call, record.name, OmitFlag.large | LISTING_FLAG) : null;
@@ -138,6 +142,6 @@ async function measure(call: Call, name: Uint8Array | undefined): Promise<SavedV
 }
 
 function missingVersion({ key }: Call, revision: bigint): KeyvalError {
-  const reason = 'it may have expired, or newer versions have replaced it';
-  return new KeyvalError('KV_NOT_FOUND', `the history of ${formatKey(key)} has no revision ${revision}; ${reason}`);
+  const text = `the history of ${formatKey(key)} has no revision ${revision}; ${MISSING_VERSION_CAUSES}`;
+  return new KeyvalError('KV_NOT_FOUND', text);
 }

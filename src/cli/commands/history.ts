@@ -12,14 +12,20 @@ import { bytesField, type Format, oneLine } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 
 const VERSION_FORMATS: ItemFormats<KeyVersion<Uint8Array>> = {
-  lineOf: ({ revision, replacedAt, value }) =>
-    `${revision}\t${replacedAt.toISOString()}\t${value === null ? '(absent)' : oneLine(value)}`,
-  documentOf: ({ revision, replacedAt, value }) => ({
+  lineOf: ({ revision, replacedAt, value, hadTtl }) =>
+    `${revision}\t${replacedAt.toISOString()}\t${value === null ? absenceText(hadTtl) : oneLine(value)}`,
+  documentOf: ({ revision, replacedAt, value, hadTtl }) => ({
     revision: `${revision}`,
     replacedAtMs: replacedAt.getTime(),
     ...(value === null ? { value } : bytesField('value', value)),
+    ...(hadTtl && { hadTtl }),
   }),
 };
+
+function absenceText(hadTtl: boolean | undefined): string {
+  if (hadTtl === undefined) return '(absent or had a TTL)';
+  return hadTtl ? '(had a TTL)' : '(absent)';
+}
 
 export const history: Command = {
   name: 'history',

@@ -49,7 +49,7 @@ export const rollback: Command = {
   summary: 'restore previous values of a key or a prefix from their history',
   details: [
     'A rollback is an ordinary put or delete, so watches see it and you can undo it. --to prints the new revision. Its exit code is 3 if the history does not have the revision, and 4 if --if-revision does not match.',
-    '--at restores the values of that time, and deletes the keys that were absent or had a TTL then. It is not atomic. It skips and reports each key whose history does not reach back that far, that changes meanwhile, or whose value it would destroy for good. The exit code is then 4.',
+    '--at restores the values of that time, and deletes the keys that were absent then. It is not atomic. It skips and reports each key whose history does not reach back that far, that had a TTL, that changes meanwhile, or whose value it would destroy for good. The exit code is then 4.',
   ].join('\n\n'),
   options: {
     ...keyOptions,
@@ -57,7 +57,7 @@ export const rollback: Command = {
     at: valueOption('restore the state at this time, such as 2026-03-01T02:30:00Z, or this long ago, such as 10m'),
     prefix: valueOption('with --at, roll back all keys that start with this prefix, instead of KEY'),
     'dry-run': flag('with --at, list the changes and write nothing'),
-    force: flag('with --at, also overwrite values that have a TTL, which the history does not save'),
+    force: flag('with --at, also overwrite keys that have a TTL, and delete those that had one'),
     'if-revision': valueOption('with --to, write only if the key now has this revision'),
     ...fenceOptions,
   },

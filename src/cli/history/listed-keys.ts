@@ -1,12 +1,13 @@
 /** Lists the selected keys together with their records. Both ranges are in the order of the keys, so it merges them. */
 import { compareKeys, keyAfter } from '../../base/byte-order.ts';
-import { parseRecordName, type RecordName } from '../../base/history-keys.ts';
+import { isFormat2, parseRecordName, type RecordName } from '../../base/history-keys.ts';
 import type { ScannedEntry } from '../../client/requests/scan-entries.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import type { Selection } from './selection.ts';
 
 export interface ListedRecord extends RecordName {
   readonly name: Uint8Array;
+  readonly isFormat2: boolean;
 }
 
 export interface ListedKey {
@@ -42,8 +43,8 @@ export async function* listRecords(
   client: BytesClient,
   { recordPrefix }: Selection,
 ): AsyncGenerator<ListedRecord, undefined> {
-  for await (const { keyBytes: name } of client.range({ prefix: recordPrefix, values: false })) {
+  for await (const { keyBytes: name, revision } of client.range({ prefix: recordPrefix, values: false })) {
     const parts = parseRecordName(name);
-    if (parts !== null) yield { ...parts, name };
+    if (parts !== null) yield { ...parts, name, isFormat2: isFormat2(name, revision) };
   }
 }

@@ -1,7 +1,8 @@
 /** Implements `keyval rollback --at`, which gives each key the state in its first record after that time. */
-import { recordPrefixOf } from '../../base/history-keys.ts';
+import { type Absence, absenceOf, recordPrefixOf } from '../../base/history-keys.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
 import { keyText } from '../../client/input/key-buffer.ts';
+import { haveSameValue } from '../../client/requests/history.ts';
 import { awaitAllWrites } from '../../client/requests/many-keys.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
@@ -20,6 +21,9 @@ export const SKIP_REASONS = {
   changed: 'it has changed during the rollback',
   ephemeral: 'it is now ephemeral',
   expiring: 'its value has a TTL and is therefore not in the history; --force overwrites it',
+  'had-ttl': 'it had a TTL at that time or later, and the history does not save such values; --force deletes it',
+  'maybe-ttl':
+    'it was absent or had a TTL, and a version in the format of 0.5.0 does not say which; --force deletes it',
 } as const;
 
 /** What happens to a key. `unrecorded` leaves a key alone whose present value no history covers. */
@@ -34,6 +38,7 @@ export interface RollbackPlan {
   /** Sorted by prefix. */
   readonly policies: readonly HistoryPolicy[];
   readonly isDryRun: boolean;
+  /** True to overwrite the keys that have a TTL, and to delete those that had one. */
   readonly overwritesExpiring: boolean;
   /** By `keyText`, the keys that are known to be ephemeral. Only a dry run needs them, because it tries no write. */
   readonly ephemeralKeys: ReadonlySet<string>;
@@ -79,9 +84,15 @@ export class TimedRollback {
     const isEphemeral = ephemeralKeys.size > 0 && ephemeralKeys.has(keyText(key));
     const isExpiring = current !== null && current.ttlMs !== null;
     const record = records.find(({ timeMs }) => timeMs > atMs);
-    if (record !== undefined && record === records[0] && records.length > policy.history)
+    if (record !== undefined && !(await this.#reachesBack(listed, record, policy.history)))
       return { key, action: 'skip', reason: 'truncated' };
     if ((isExpiring || isEphemeral) && (record?.revision ?? 0n) === 0n) return { key, action: 'unrecorded' };
+    if (record?.revision === 0n && !overwritesExpiring) {
+      const absence = await this.#readAbsence(record);
+      if (absence === null) return { key, action: 'skip', reason: 'changed' };
+      if (absence === 'ttl') return { key, action: 'skip', reason: 'had-ttl' };
+      if (absence === 'unknown' && current !== null) return { key, action: 'skip', reason: 'maybe-ttl' };
+    }
     const isSaved = record?.revision === (current?.revision ?? 0n);
     if (record === undefined || (isSaved && !isExpiring)) return { key, action: 'unchanged' };
     if (isEphemeral) return { key, action: 'skip', reason: 'ephemeral' };
@@ -94,6 +105,29 @@ export class TimedRollback {
       if (code !== 'KV_FENCED') throw error;
       return record.revision === 0n ? { key, action: 'unrecorded' } : { key, action: 'skip', reason: 'ephemeral' };
     }
+  }
+
+  /**
+   * Returns whether `record` is certainly the first one after the time, and whether that is still certain after the
+   * rollback has saved the current state, so that a repetition has the same result (Q12).
+   */
+  async #reachesBack({ key, current, records }: ListedKey, record: ListedRecord, history: number): Promise<boolean> {
+    const retained = history + (record.isFormat2 ? 2 : 1);
+    if (record === records[0] && records.length >= retained) return false;
+    if (records.length - records.indexOf(record) <= history) return true;
+    // One more record is harmless if the rollback writes nothing, or if its own record replaces the newest one.
+    const newest = records.at(-1) as ListedRecord;
+    if (current === null)
+      return record.revision === 0n || (newest.revision === 0n && (await this.#readAbsence(newest)) === 'absent');
+    const isCurrent = async ({ revision, name }: ListedRecord): Promise<boolean> =>
+      revision !== 0n && current.ttlMs === null && haveSameValue(this.#client, key, name, {});
+    return (await isCurrent(record)) || isCurrent(newest);
+  }
+
+  /** Returns null if the record is gone. */
+  async #readAbsence({ name }: ListedRecord): Promise<Absence | null> {
+    const value = await this.#client.get(name);
+    return value && absenceOf(value);
   }
 
   async #delete({ key, current }: ListedKey): Promise<Step> {
@@ -111,7 +145,7 @@ export class TimedRollback {
     const write = async (): Promise<Step> => {
       const value = saved.value ?? (await client.get(name));
       if (value === null) return { key, action: 'skip', reason: 'changed' };
-      // Writing the same value again would push a version out of the history whenever the command is repeated.
+      // Writing the same value again would change the key's revision whenever the command is repeated.
       const comparable = present?.size === saved.size ? (present.value ?? (await client.get(key))) : null;
       if (comparable !== null && Buffer.compare(comparable, value) === 0) return { key, action: 'unchanged' };
       if (!this.#plan.isDryRun) await client.put(key, value, { ifRevision: current?.revision ?? 0n });

@@ -1,7 +1,8 @@
 /** Implements `history` and `rollback`, which read the records of a key's previous values with ordinary requests. */
-import { HISTORY_KEY_BYTES_MAX, parseRecordName, recordPrefixOf } from '../../base/history-keys.ts';
+import { absenceOf, HISTORY_KEY_BYTES_MAX, parseRecordName, recordPrefixOf } from '../../base/history-keys.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
+import { OmitFlag } from '../../protocol/client-codec.ts';
 import { type Instant, instantAt } from '../../waiting.ts';
 import type { ClientView } from '../client.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -27,11 +28,20 @@ export interface KeyVersion<V> {
   readonly value: V | null;
   /** Set if the codec or schema rejects the value. Check it before you read `value`. */
   readonly error?: KeyvalError;
+  /**
+   * If `revision` is 0n, true if the key had a TTL or was ephemeral, and false if it was absent. A version that was saved
+   * before the cluster's upgrade from 0.5.0 does not say which.
+   */
+  readonly hadTtl?: boolean;
   /** The `Date` of the write that ended this state, by the clock of the key's primary. */
   readonly replacedAt: Instant;
 }
 
 type BytesView = ClientView<Uint8Array>;
+
+/** @internal */
+export const MISSING_VERSION_CAUSES =
+  'it may have expired, newer versions may have replaced it, or the history lists its value under the revision of a later, unchanged write';
 
 /**
  * @internal Returns the prefix of the names of a key's records.
@@ -57,19 +67,29 @@ export async function* listVersions<V>(
   // Unlike a range, this read waits for the client's earlier writes of the key (R29).
   const current = await bytes.outline(key, request);
   const currentRevision = current?.ttlMs === null ? current.revision : 0n;
+  const strict = { ...request, reads: 'strict' } as const;
   let isNewest = true;
-  for await (const record of bytes.range({ ...request, prefix, values, reverse: true, reads: 'strict' })) {
+  for await (const record of bytes.range({ ...strict, prefix, values, reverse: true })) {
     const name = parseRecordName(record.keyBytes);
     if (name === null) continue;
     const { revision } = name;
-    // A write that failed has also saved the state that it found.
+    // A write that failed or changed nothing has also saved the state that it found.
     const isCurrent =
       isNewest &&
       (revision === currentRevision ||
-        (revision === 0n && (await isEphemeral(bytes, key, currentRevision, record, request))));
+        (await (revision === 0n
+          ? isEphemeral(bytes, key, currentRevision, record, request)
+          : currentRevision !== 0n && haveSameValue(bytes, key, record.keyBytes, request))));
     isNewest = false;
     if (isCurrent) continue;
-    const version = { revision, value: null as V | null, replacedAt: instantAt(name.timeMs) };
+    const marker = revision === 0n && (record.value ?? (await bytes.get(record.keyBytes, strict)));
+    const absence = marker ? absenceOf(marker) : 'unknown';
+    const version = {
+      revision,
+      value: null as V | null,
+      replacedAt: instantAt(name.timeMs),
+      ...(absence !== 'unknown' && { hadTtl: absence === 'ttl' }),
+    };
     try {
       if (revision !== 0n && record.value !== null) version.value = await decode(record.value);
     } catch (error) {
@@ -78,6 +98,16 @@ export async function* listVersions<V>(
     }
     yield version;
   }
+}
+
+/** @internal Returns whether two keys exist and have the same bytes. It downloads no large value. */
+export async function haveSameValue(bytes: BytesView, one: Key, other: Key, request: RequestOptions): Promise<boolean> {
+  const keys = [one, other];
+  const [first, second] = await Promise.all(keys.map((key) => bytes.outline(key, request, OmitFlag.large)));
+  if (!first || !second || first.size !== second.size) return false;
+  if (first.value !== null && second.value !== null) return Buffer.compare(first.value, second.value) === 0;
+  const digests = await Promise.all(keys.map((key) => bytes.digest(key, request)));
+  return digests[0] !== null && digests[0]?.sha256 === digests[1]?.sha256;
 }
 
 /**
@@ -118,7 +148,7 @@ export async function rollBack(
     await run(() => bytes.outline(key, request)); // The client's earlier writes may still have to save the revision.
     const value = await readSavedValue(bytes, prefix, revision, request);
     if (value === null) {
-      const text = `the history has no revision ${revision}; it may have expired, or newer versions have replaced it`;
+      const text = `the history has no revision ${revision}; ${MISSING_VERSION_CAUSES}`;
       throw withKeyInMessage(new KeyvalError('KV_NOT_FOUND', text), key);
     }
     if (revision !== 0n) return await run(() => bytes.put(key, value, options));

@@ -1,11 +1,13 @@
 /** Decides which keys of a write have a history, what their records cost, and appends their entries (Q9, Q13). */
 import { copyBytes, writeU48 } from '../../base/bytes.ts';
-import { HISTORY_KEY_BYTES_MAX, recordNameLength } from '../../base/history-keys.ts';
+import { ABSENCE_VALUES, HISTORY_KEY_BYTES_MAX, recordNameLength } from '../../base/history-keys.ts';
 import { type Policy, quotaCostOf } from '../../base/policies.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
+import { RECORD_FORMAT_2_VERSION } from '../../cluster/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as entry from '../../state/operations/save-version.ts';
+import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Effect, type WriteChanges } from './write-changes.ts';
 
@@ -28,15 +30,21 @@ export class Histories {
   }
 
   /** Appends a `saveVersion` entry for each of the `changes` whose key has a history. The write must follow directly. */
-  append(partition: PartitionPrimary, changes: WriteChanges, bytes: Uint8Array, unixMs: number): void {
+  append(
+    partition: PartitionPrimary,
+    changes: WriteChanges,
+    bytes: Uint8Array,
+    { clusterMap, ports }: NodeContext,
+  ): void {
     const { keys } = partition.state;
-    writeU48(body, entry.SAVE_TIME, Math.max(0, Math.floor(unixMs)));
+    writeU48(body, entry.SAVE_TIME, Math.max(0, Math.floor(ports.clock.unixMs())));
+    const format = (clusterMap?.settings.clusterVersion ?? 0) >= RECORD_FORMAT_2_VERSION ? entry.SAVE_FORMAT_2 : 0;
     while (changes.next()) {
       const { keyStart, keyEnd } = changes;
       const policy = this.policyOf(bytes, keyStart, keyEnd);
       if (policy === null) continue;
       body[entry.SAVE_VERSIONS] = policy.history as number;
-      body[entry.SAVE_ENDS_ABSENCE] = changes.endsAbsence;
+      body[entry.SAVE_ENDS_ABSENCE] = changes.endsAbsence | format;
       writeU48(body, entry.SAVE_TTL, policy.historyTtlMs as number);
       copyBytes(bytes, keyStart, keyEnd, body, entry.SAVE_KEY);
       const length = entry.SAVE_KEY + keyEnd - keyStart;
@@ -50,7 +58,8 @@ export class Histories {
 /** Returns what the record for a change counts against a quota, or 0 if none is created. `slot` is that of the key. */
 export function recordQuotaCost(keys: KeyTable, slot: number, change: WriteChanges, bytes: Uint8Array): number {
   if (!entry.createsRecord(keys, slot, change.endsAbsence)) return 0;
-  const valueLength = slot >= 0 && keys.lifetime(slot) === 0 ? keys.valueLength(slot) : 0;
+  const absence = slot < 0 ? ABSENCE_VALUES.absent : ABSENCE_VALUES.ttl;
+  const valueLength = slot >= 0 && keys.lifetime(slot) === 0 ? keys.valueLength(slot) : absence.length;
   return quotaCostOf(recordNameLength(bytes, change.keyStart, change.keyEnd) + valueLength);
 }
 

@@ -126,7 +126,7 @@ export class Policies {
     const { keysWithHistory } = this.#growth;
     if (keysWithHistory > 0) {
       const changes = this.#changes.reset(operationOfEntry(kind) as OperationRow, bytes, start, end);
-      this.#histories?.append(partition, changes, bytes, this.#context.ports.clock.unixMs());
+      this.#histories?.append(partition, changes, bytes, this.#context);
     }
     this.quotas?.onAdmitted(partition, this.#growth);
     return keysWithHistory;

@@ -1,7 +1,7 @@
 /**
  * Applies a `saveVersion` entry, which copies the current state of a key into a record of its history (Q9 to Q12):
  *
- *     versions u8 | `EndsAbsence` u8 | ttlMs u48 | unixMs u48 | key
+ *     versions u8 | `EndsAbsence` and `SAVE_FORMAT_2` u8 | ttlMs u48 | unixMs u48 | key
  */
 import { BLOCK_BYTES_MAX } from '../../base/arena.ts';
 import { compareBytes } from '../../base/byte-order.ts';
@@ -20,11 +20,14 @@ export const SAVE_KEY = 14;
 
 /** The bits that state in which case the following write could leave a value without a TTL. */
 export const EndsAbsence = { never: 0, ifMissing: 1, ifExpiring: 2, always: 3 } as const;
+/** Selects format 2, in which equal states share a record and a key retains one more (Q12). */
+export const SAVE_FORMAT_2 = 4;
 
 /** The most records that one entry removes, and the most keys that it examines. */
 const REMOVALS_MAX = 4;
 const EXAMINED_MAX = 256;
 const HALF_DIGITS: number = names.REVISION_DIGITS / 2;
+const NO_REVISION: Uint8Array = new TextEncoder().encode('0'.repeat(names.REVISION_DIGITS));
 
 const range = new KeyRange();
 const name: Uint8Array = new Uint8Array(names.RECORD_NAME_BYTES_MAX);
@@ -42,10 +45,14 @@ export function applySaveVersion(state: PartitionState): void {
   const { entry, keys } = state;
   const { data, body, end, epoch, operation } = entry;
   const found = keys.find(data, body + SAVE_KEY, end);
-  if (!createsRecord(keys, found, data[body + SAVE_ENDS_ABSENCE] as number)) return;
+  const flags = data[body + SAVE_ENDS_ABSENCE] as number;
+  if (!createsRecord(keys, found, flags)) return;
+  const isFormat2 = (flags & SAVE_FORMAT_2) !== 0;
+  const formatBit = isFormat2 ? names.FORMAT_2_BIT : 0;
+  const absence = names.ABSENCE_VALUES[isFormat2 ? (found < 0 ? 'absent' : 'ttl') : 'unknown'];
   const slot = found >= 0 && keys.lifetime(found) === 0 ? found : -1;
   const length = names.writeRecordName(data, body + SAVE_KEY, end, name);
-  writeRevision(length + names.RECORD_NUMBERS, epoch, operation);
+  writeRevision(length + names.RECORD_NUMBERS, epoch, operation | formatBit);
   writeRevision(
     length + names.RECORD_SAVED_REVISION,
     slot < 0 ? 0 : keys.epoch(slot),
@@ -56,20 +63,36 @@ export function applySaveVersion(state: PartitionState): void {
   if (count > 0) {
     const newest = keys.keyChunk(records[0] as number);
     const newestEnd = keys.keyOffset(records[0] as number) + length;
-    const saved = names.RECORD_SAVED_REVISION;
-    const isReplacement = bytesEqual(name, length + saved, newest, newestEnd + saved, names.REVISION_DIGITS);
-    orderAfter(newest, newestEnd, length);
-    trim(state, length, count, data[body + SAVE_VERSIONS] as number, Number(isReplacement));
+    const saved = newestEnd + names.RECORD_SAVED_REVISION;
+    const isReplacement = isFormat2
+      ? slot < 0 === bytesEqual(NO_REVISION, 0, newest, saved, names.REVISION_DIGITS) &&
+        hasValue(keys, records[0] as number, slot < 0 ? absence : valueIn(keys, slot))
+      : bytesEqual(name, length + names.RECORD_SAVED_REVISION, newest, saved, names.REVISION_DIGITS);
+    orderAfter(newest, newestEnd, length, formatBit);
+    trim(state, length, count, (data[body + SAVE_VERSIONS] as number) + Number(isFormat2), Number(isReplacement));
   }
 
   const deadlineMs = entry.timeMs + readU48(data, body + SAVE_TTL);
   const large = slot < 0 ? null : keys.largeValue(slot);
   if (large !== null) keys.putLarge(name, 0, length, large, epoch, operation, deadlineMs);
+  else if (slot < 0) keys.put(name, 0, length, absence, 0, absence.length, epoch, operation, deadlineMs);
   else {
-    if (slot >= 0) keys.copyValue(slot, smallValue, 0);
-    keys.put(name, 0, length, smallValue, 0, slot < 0 ? 0 : keys.valueLength(slot), epoch, operation, deadlineMs);
+    keys.copyValue(slot, smallValue, 0);
+    keys.put(name, 0, length, smallValue, 0, keys.valueLength(slot), epoch, operation, deadlineMs);
   }
   state.keyListeners.notify(KeyChange.written, name, 0, length);
+}
+
+/** Returns a large value itself, or a view of a small one that is valid until the table changes. */
+function valueIn(keys: KeyTable, slot: number): Uint8Array {
+  const start = keys.valueOffset(slot);
+  return keys.largeValue(slot) ?? keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot));
+}
+
+function hasValue(keys: KeyTable, slot: number, value: Uint8Array): boolean {
+  if (keys.valueLength(slot) !== value.length) return false;
+  // A value can have 64 MiB, for which a loop in JavaScript would block every replica.
+  return keys.largeValue(slot) === value || Buffer.compare(valueIn(keys, slot), value) === 0;
 }
 
 function writeRevision(at: number, epoch: number, operation: number): void {
@@ -81,7 +104,7 @@ function writeRevision(at: number, epoch: number, operation: number): void {
  * Raises the time and the revision in `name[0, length)` if the record name that ends at `newest[end]` has later ones.
  * The clock of an earlier primary may have been ahead, and an imported record may come from higher epochs.
  */
-function orderAfter(newest: Uint8Array, end: number, length: number): void {
+function orderAfter(newest: Uint8Array, end: number, length: number, formatBit: number): void {
   const newestMs = names.readDigits(newest, end + names.RECORD_TIME, names.TIME_DIGITS);
   if (newestMs > names.readDigits(name, length + names.RECORD_TIME, names.TIME_DIGITS))
     names.writeDigits(name, length + names.RECORD_TIME, names.TIME_DIGITS, newestMs);
@@ -89,7 +112,7 @@ function orderAfter(newest: Uint8Array, end: number, length: number): void {
   const other = end + names.RECORD_NUMBERS;
   if (compareBytes(name, own, own + names.REVISION_DIGITS, newest, other, other + names.REVISION_DIGITS) > 0) return;
   const operation = names.readDigits(newest, other + HALF_DIGITS, HALF_DIGITS);
-  writeRevision(own, names.readDigits(newest, other, HALF_DIGITS), operation + 1);
+  writeRevision(own, names.readDigits(newest, other, HALF_DIGITS), (operation + 1) | formatBit);
 }
 
 /** Removes the newest of the `count` `records` if `replaced` is 1, and the oldest of those beyond `versions`. */
