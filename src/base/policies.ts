@@ -1,7 +1,9 @@
 /** The policies that an operator sets for key prefixes, their limits, and the validation of a change (Q1). */
 import { startsWith } from './bytes.ts';
+import { isRecordName, parseRecordName, type RecordName } from './history-keys.ts';
 import { describeValue } from './option-table.ts';
 import { HISTORY_PREFIX, SCHEDULE_INDEX_PREFIX } from './protected-keys.ts';
+import type { WireRowReader } from './wire-rows.ts';
 
 /** The rules for the keys that start with a prefix. For each rule, the longest prefix that has it decides. */
 export interface Policy {
@@ -54,6 +56,12 @@ export function historyPolicyOf(policies: readonly Policy[], key: Uint8Array): P
     ({ prefix, history }) => history !== undefined && startsWith(key, utf8.encode(prefix)),
   );
   return policy?.history === 'off' ? undefined : policy;
+}
+
+/** Returns whether a row is a record of a key that now has a history, which imports and restores leave out (Q15). */
+export function isRecordOfHistory(policies: readonly Policy[], row: WireRowReader): boolean {
+  if (!isRecordName(row.bytes, row.keyStart, row.keyEnd)) return false;
+  return historyPolicyOf(policies, (parseRecordName(row.key) as RecordName).key) !== undefined;
 }
 
 /** Returns the reason why a change of the policy for `prefix` is invalid in any cluster, or null. */

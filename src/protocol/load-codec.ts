@@ -17,7 +17,7 @@ export const LOAD_LINES = 5;
 /**
  * The body of LODD, the reply to an import request:
  *
- *   rows u32 (lines written) | failed u32 (lines not written) | count u16 | failure × count
+ *   rows u32 (lines written) | failed u32 (lines not written) | count u16 | failure × count | leftOut u32, unless 0
  *   failure: line u32 (1-based) | code u16 | textLength u16 | text
  */
 export const LOADED_ROWS = 0;
@@ -43,8 +43,10 @@ export interface LoadFailure {
 export interface LoadResult {
   /** The number of lines that were written. */
   readonly rows: number;
-  /** The number of lines that were not written. */
+  /** The number of lines that failed. */
   readonly failed: number;
+  /** The number of saved versions that were left out because their keys have a history in this cluster, unless it is 0. */
+  readonly leftOut?: number;
   /** The details of up to the first 100 failed lines, in line order. */
   readonly failures: readonly LoadFailure[];
 }
@@ -72,6 +74,7 @@ export function writeLoaded(writer: FrameWriter, opcode: number, messageId: numb
     writer.u16(length);
     writer.bytes(text, 0, length);
   }
+  if (result.leftOut) writer.u32(result.leftOut);
   writer.end();
 }
 
@@ -100,7 +103,8 @@ export function decodeLoaded(body: Uint8Array): LoadResult {
     failures.push({ line: readU32(body, at), code, message: decoder.decode(body.subarray(textStart, textEnd)) });
     at = textEnd;
   }
-  return { rows: readU32(body, LOADED_ROWS), failed: readU32(body, LOADED_FAILED), failures };
+  const leftOut = at + 4 <= body.length && { leftOut: readU32(body, at) };
+  return { rows: readU32(body, LOADED_ROWS), failed: readU32(body, LOADED_FAILED), failures, ...leftOut };
 }
 
 function truncatedError(): KeyvalError {

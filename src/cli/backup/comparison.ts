@@ -8,6 +8,7 @@ import type { BackupContents, BackupRows } from '../../durable/backup-reader.ts'
 import { systemClock } from '../../io/process/clock.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
 import type { RateLimiter } from '../bulk/rate-limiter.ts';
+import type { RecordFilter } from '../history/record-filter.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { checkBackup, type RestoreJob, rejectWrongClock, wantedRows } from './restore-run.ts';
 import { jobRecordOf } from './restored-jobs.ts';
@@ -19,6 +20,7 @@ export interface Difference {
 
 export interface ComparisonOptions extends LoaderOptions {
   readonly rateLimiter: RateLimiter;
+  readonly records: Pick<RecordFilter, 'filterRows'>;
   /** Receives differences in the order of the backup. The comparison pauses until the promise resolves. */
   readonly report: (differences: readonly Difference[]) => Promise<void>;
 }
@@ -60,7 +62,7 @@ export class Comparison {
     const contents = await source.read({
       partition: (saved, head) => expiry.onPartition(saved, head),
       rows: async (found, offset) => {
-        await this.#add(wantedRows(found, this.#job));
+        await this.#add(await this.#options.records.filterRows(wantedRows(found, this.#job)));
         counters.rows += found.count;
         counters.done = offset;
       },

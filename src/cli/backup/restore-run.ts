@@ -10,6 +10,7 @@ import { fileInfo, readChunksInPlace } from '../../io/fs/long-files.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { LoaderOptions } from '../bulk/attempts.ts';
 import { countText, type ProgressCounters } from '../bulk/progress.ts';
+import type { RecordFilter } from '../history/record-filter.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
@@ -93,6 +94,7 @@ export async function restoreBackup(
   client: BytesClient,
   limits: LoaderOptions & Pick<GuardOptions, 'note'>,
   restorer: Restorer,
+  records: RecordFilter,
   job: RestoreJob,
 ): Promise<BackupContents> {
   const { source, expiry, counters } = job;
@@ -107,7 +109,7 @@ export async function restoreBackup(
     if (job.under.length === 0) guard.add(saved, head);
   };
   const rows: BackupVisitor['rows'] = async (found, offset) => {
-    const wanted = wantedRows(found, job);
+    const wanted = await records.filterRows(wantedRows(found, job));
     rejectWrongClock(expiry.clockProblem(wanted));
     await guard.ensure();
     await restorer.restore(wanted);

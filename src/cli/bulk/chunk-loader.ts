@@ -17,6 +17,8 @@ import { putEachRow } from './ordered-loader.ts';
 export interface ChunkOutcome {
   readonly rows: number;
   readonly failures: readonly LoadFailure[];
+  /** The number of saved versions that were left out (Q15). */
+  readonly leftOut?: number;
 }
 
 /** A line that has not been stored yet. */
@@ -48,7 +50,7 @@ export class ChunkLoader {
   async #loadLines(chunk: LineChunk): Promise<ChunkOutcome> {
     const attempts = new Attempts(this.#options);
     const first = await this.#loadText(attempts, textOf(chunk), chunk.text);
-    if (first.failed === 0) return { rows: first.rows, failures: [] };
+    if (first.failed === 0) return first;
     const restarted = first.failures.map(errorOf).find(reportsRestart);
     if (restarted !== undefined) await attempts.wait(textOf(chunk), restarted);
     const known = allFailures(chunk, first);
@@ -58,7 +60,7 @@ export class ChunkLoader {
       pushAll(rejected, await this.#retryLines(attempts, linesToRetry(chunk, first, known), why));
     }
     rejected.sort((a, b) => a.line - b.line);
-    return { rows: first.rows + first.failed - rejected.length, failures: rejected };
+    return { ...first, rows: first.rows + first.failed - rejected.length, failures: rejected };
   }
 
   /**

@@ -89,6 +89,7 @@ export class ImportRun {
       const outcome = await load(quoteLiteralValues(entry.chunk));
       entry.outcome = outcome;
       counters.rows += outcome.rows;
+      counters.leftOut = (counters.leftOut ?? 0) + (outcome.leftOut ?? 0);
       counters.done += counters.unit === 'bytes' ? entry.chunk.text.length : entry.chunk.lines;
       await this.#advance();
     } catch (error) {

@@ -29,6 +29,8 @@ export interface ProgressCounters {
   /** True if batches were abandoned in flight, so that more than `rows` may have been stored. */
   isLowerBound?: boolean;
   failed: number;
+  /** The saved versions that an import has left out (Q15). */
+  leftOut?: number;
   /** The number of bytes, rows or partitions processed so far, depending on `unit`. */
   done: number;
   /** The total number of bytes, rows or partitions, or 0 if it is unknown. */

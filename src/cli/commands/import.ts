@@ -15,6 +15,7 @@ import { OrderedLoader } from '../bulk/ordered-loader.ts';
 import { countText, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { RestartDetector } from '../bulk/restart-detector.ts';
+import { leftOutText, RecordFilter } from '../history/record-filter.ts';
 import { type InputFormat, inputOptionTable, readInputOptions } from '../import/options.ts';
 import { Assessment, type Conclusion, conclusionText } from '../import/redis/assessment.ts';
 import { rejectRedisFiles } from '../import/redis/files.ts';
@@ -69,7 +70,7 @@ Every format except ndjson is limited to ${mebibytesText(CONVERTED_BYTES_MAX)} a
 If FILE is redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss:// for TLS, the import copies that database's strings, hashes, lists, sets and sorted sets with their TTLs. It only reads the server, and can be repeated. It takes no snapshot, so stop the writers first. Each skipped key is listed on standard error and counts as an invalid line. With --dry-run, it also gives a verdict on whether the application can move, from the server's command statistics, configuration and keys. The verdict does not affect the exit code.
 
 
-FILE.import-progress records how far an interrupted import got, and --resume continues from there. If enough nodes restart to risk losing rows, the import fails with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
+FILE.import-progress records how far an interrupted import got, and --resume continues from there. If enough nodes restart to risk losing rows, the import fails with KV_RESTARTED. The exit code is 0 only if no row has failed.`,
   options: {
     ...inputOptionTable,
     ...redisOptionTable,
@@ -217,7 +218,7 @@ async function run(path: string, values: Values): Promise<number> {
     else if (isRedis && !dryRun && counters.rows > 0) warn('the copy is incomplete; it is safe to repeat the import');
   }
   if (isComplete && !isRedis && source.isCutShort)
-    report(source.locate(counters.rows + counters.failed + 1), TRUNCATED_ARRAY_ERROR);
+    report(source.locate(counters.rows + counters.failed + (counters.leftOut ?? 0) + 1), TRUNCATED_ARRAY_ERROR);
   if (stream) process.stdin.destroy();
   const conclusion = assessment?.conclude(counters.failed, isComplete);
   await unlessReaderGone(
@@ -243,7 +244,14 @@ async function importInto(
   if (cluster.restartMessage !== null) throw new KeyvalError('KV_RESTARTED', cluster.restartMessage);
   await progressFile?.write();
   const loader = concurrency === 1 ? new OrderedLoader(client, options) : new ChunkLoader(client, options);
-  const run = new ImportRun({ ...job, load: (chunk) => loader.load(chunk) });
+  const records = new RecordFilter(client, options);
+  const load: ImportJob['load'] = async (chunk) => {
+    const { leftOut = 0, ...filtered } = await records.filterChunk(chunk);
+    // A node also leaves out the records under policies that the user may not see.
+    const outcome = await loader.load(filtered);
+    return { ...outcome, leftOut: leftOut + (outcome.leftOut ?? 0) };
+  };
+  const run = new ImportRun({ ...job, load });
   return cluster.during(() => run.run(), interruption, RESTART_CONSEQUENCE, options.retryForMs);
 }
 
@@ -288,17 +296,18 @@ async function printSummary(
   format: InputFormat | 'redis',
   dryRun: boolean,
   isComplete: boolean,
-  { rows, failed, isLowerBound }: ProgressCounters,
+  { rows, failed, isLowerBound, leftOut }: ProgressCounters,
   before: { readonly rows: number; readonly failed: number },
   { elapsedMs }: Progress,
   conclusion: Conclusion | undefined,
 ): Promise<void> {
   const verb = dryRun ? 'checked' : `imported${isLowerBound ? ' at least' : ''}`;
   const earlier = before.failed === 0 ? '' : ` (${countText(before.failed)} before)`;
-  const failedText = `${countText(failed - before.failed)} failed${earlier}`;
+  const failedText = `${countText(failed - before.failed)} failed${earlier}${leftOut ? `, ${leftOutText(leftOut)}` : ''}`;
   const text = `${verb} ${summaryText(rows - before.rows, elapsedMs)}, ${failedText}${isComplete ? '' : ', not complete'}`;
   const seconds = elapsedMs / 1000;
   const rowsPerSecond = Math.round((rows - before.rows) / seconds);
   const document = { rows, failed, seconds, rowsPerSecond, complete: isComplete, format, ...conclusion };
+  if (leftOut) Object.assign(document, { leftOut });
   await printReport(formatOf(values), document, conclusion ? `${text}\n${conclusionText(conclusion)}` : text);
 }

@@ -14,6 +14,7 @@ import { RowExpiry } from '../backup/row-expiry.ts';
 import { type LoaderOptions, retryLimitsOf } from '../bulk/attempts.ts';
 import { countText, Progress } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
+import { leftOutText, RecordFilter } from '../history/record-filter.ts';
 import { TUNED_V8 } from '../node/v8-flags.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
@@ -143,18 +144,21 @@ async function compare(job: RestoreJob, values: Values): Promise<Result | null> 
     if (process.stdout.isTTY) progress.erase();
     return list.add(differences);
   };
-  const comparison = new Comparison(client, job, { ...limits, report });
+  const records = new RecordFilter(client, limits);
+  const comparison = new Comparison(client, job, { ...limits, records, report });
   const contents = await comparison.run().catch((error: unknown) => {
     if (error instanceof ReaderGone) return null;
     throw error;
   });
   if (contents === null) return null;
   const { missing, different, same, expired } = comparison.counts;
-  const matching = missing + different + same + expired;
+  const matching = missing + different + same + expired + records.count;
   const parts = [`${countText(missing)} missing`, `${countText(different)} different`, `${countText(same)} unchanged`];
   if (expired > 0) parts.push(`${countText(expired)} expired since the backup`);
+  if (records.count > 0) parts.push(leftOutText(records.count));
   const text = `compared ${countText(matching, 'key')}: ${parts.join(', ')}`;
-  const document = { ...comparison.counts, skipped: contents.keys - matching, seconds: progress.elapsedMs / 1000 };
+  const counts = { ...comparison.counts, ...(records.count > 0 && { leftOut: records.count }) };
+  const document = { ...counts, skipped: contents.keys - matching, seconds: progress.elapsedMs / 1000 };
   const exitCode = missing + different === 0 ? ExitCode.ok : ExitCode.conflict;
   return { contents, matching, document, text, exitCode, list };
 }
@@ -168,11 +172,12 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const { expiry } = job;
   const options = { ...limits, note: (line: string) => progress.note(`keyval: ${line}`) };
   const restorer = new Restorer(client, { ...options, expiry });
-  const contents = await restoreBackup(client, options, restorer, job).finally(() => {
+  const records = new RecordFilter(client, limits);
+  const contents = await restoreBackup(client, options, restorer, records, job).finally(() => {
     for (const line of restorer.jobs.describe()) options.note(line);
   });
   const { restored, same, different, expired, keptExpired } = restorer.counts;
-  const matching = restored + same + different + expired;
+  const matching = restored + same + different + expired + records.count;
   const skipped = contents.keys - matching;
   const seconds = progress.elapsedMs / 1000;
   const parts = [`restored ${countText(restored, 'key')} in ${seconds.toFixed(1)} s`];
@@ -180,10 +185,12 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   if (different > 0) parts.push(`${countText(different)} present with a different value`);
   if (expired > 0) parts.push(`${countText(expired)} expired and skipped (--keep-expired restores them)`);
   if (keptExpired > 0) parts.push(`${countText(keptExpired)} kept despite having expired`);
+  if (records.count > 0) parts.push(leftOutText(records.count));
   if (skipped > 0) parts.push(`${countText(skipped)} excluded by --prefix`);
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
   const [schedules, oncePerJobs] = [[...restorer.jobs.schedules].sort(), [...restorer.jobs.oncePerJobs].sort()];
-  const document = { restored, same, different, expired, keptExpired, skipped, seconds, schedules, oncePerJobs };
+  const counts = { ...restorer.counts, ...(records.count > 0 && { leftOut: records.count }) };
+  const document = { ...counts, skipped, seconds, schedules, oncePerJobs };
   return { contents, matching, document, text: parts.join(', '), exitCode };
 }
 

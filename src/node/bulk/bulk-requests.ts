@@ -11,6 +11,7 @@
 
 import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
+import { isRecordOfHistory, type Policy } from '../../base/policies.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { admitsAnother } from '../../base/shares.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
@@ -214,7 +215,7 @@ export class BulkRequests {
       const batch = load.next(limits);
       if (batch === null) break;
       const units = Math.ceil(batch.lines.length / ROWS_PER_UNIT);
-      this.#write(load, withoutForbidden(load, batch), units, nowMs);
+      this.#write(load, writableRows(load, batch, this.#context.clusterMap?.policies), units, nowMs);
       started += units;
     }
     load.waiting = load.hasMore;
@@ -314,19 +315,25 @@ export class BulkRequests {
   }
 }
 
-/** Fails the rows of a batch that the request's user may not write, and returns the other rows. */
-function withoutForbidden(load: Load, batch: RowBatch): RowBatch {
+/**
+ * Fails the rows of a batch that the request's user may not write, leaves out the records of keys that have a history
+ * (Q15), and returns the other rows.
+ */
+function writableRows(load: Load, batch: RowBatch, policies: readonly Policy[] = []): RowBatch {
   const { user } = load.to;
-  if (!user) return batch;
+  if (!user && policies.every(({ history }) => history === undefined)) return batch;
   const allowed = new WireRowWriter(batch.rows.length);
   const lines: number[] = [];
   const row = new WireRowReader(batch.rows);
   for (const line of batch.lines) {
     row.next();
-    if (user.may('write', row.bytes, row.keyStart, row.keyEnd)) {
+    if (user && !user.may('write', row.bytes, row.keyStart, row.keyEnd))
+      load.fail(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', row.key));
+    else if (isRecordOfHistory(policies, row)) load.leftOut += 1;
+    else {
       allowed.append(row.bytes, row.keyStart, row.keyEnd, row.valueEnd, row.ttlMs);
       lines.push(line);
-    } else load.fail(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', row.key));
+    }
   }
   return { ...batch, rows: allowed.take(), lines };
 }

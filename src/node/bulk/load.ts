@@ -36,6 +36,8 @@ export class Load {
   #batcher: RowBatcher | null = null;
   /** The batches that have not been started, last one first. */
   #batches: RowBatch[] = [];
+  /** The number of records of histories that were left out (Q15). */
+  leftOut = 0;
   #written = 0;
   #failed = 0;
   #abandoned = false;
@@ -152,6 +154,6 @@ export class Load {
 
   get result(): LoadResult {
     const failures = this.#failures.sort((a, b) => a.line - b.line);
-    return { rows: this.#written, failed: this.#failed, failures };
+    return { rows: this.#written, failed: this.#failed, failures, leftOut: this.leftOut };
   }
 }

@@ -26,7 +26,7 @@ async function compare(rows: BackupRow[], digest: () => Promise<null>): Promise<
   };
   const limits = { timeoutMs: 60_000, retryForMs: 60_000, signal: new AbortController().signal };
   const options = { ...limits, rateLimiter: new RateLimiter(undefined), report: () => Promise.resolve() };
-  const comparison = new Comparison({ digest }, job, options);
+  const comparison = new Comparison({ digest }, job, { ...options, records: { filterRows: async (all) => all } });
   await comparison.run();
   return comparison.counts;
 }
