@@ -45,6 +45,13 @@ test('the history lists the states before PUT, DELETE and a transaction, newest 
   t.deepEqual((await ask('GET /history/plain/c/k')).json, { recording: false, versions: [] });
 });
 
+test('a version says that the key had a TTL', async (t) => {
+  const { ask, client } = await started;
+  await client.put('c/ttl', 'expiring', { ttlMs: 600_000 });
+  await put(ask, 'c/ttl', 'permanent');
+  t.like(await versionsOf(ask, 'c/ttl'), [{ revision: '0', hadTtl: true }]);
+});
+
 test('names and values with markup, quotes, non-ASCII text and invalid UTF-8 are restored unchanged', async (t) => {
   const { ask } = await started;
   const texts = ['<script>"é\'</script> 鍵 +&?#/', 'x/history', '{tag}/../'].map((text) => Buffer.from(text));

@@ -1,5 +1,5 @@
 /** Tests `keyval rollback`. */
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
@@ -71,6 +71,24 @@ test.serial('rollback --at previews and undoes a bad import, and can itself be u
   t.deepEqual(await contentOf(kv), imported);
 });
 
+test.serial('imports and restores leave out and count the records of keys that have a history, and write the others', async (t) => {
+  const [source, { kv, run }] = [await nodeWithHistory(t), await nodeWithHistory(t)];
+  await source.kv.admin().setPolicy('other/', { history: 5 });
+  // The record of the large value is too long for a LOAD request.
+  for (const value of ['x'.repeat(1_100_000), 'v2']) for (const key of ['config/k', 'other/k']) await source.kv.put(key, value);
+  const [file, backup] = ['export', 'backup'].map((name) => join(folderFor(t), name));
+  for (const line of [`export ${file}`, `backup ${backup}`]) t.is((await source.run(line)).code, 0);
+  const json = async (line: string): Promise<object> => JSON.parse((await run(`${line} --output json`)).stdout);
+  t.like(await json(`restore ${backup}`), { restored: 4, leftOut: 2, skipped: 0 });
+  t.like(await json(`restore --compare ${backup}`), { same: 4, missing: 0, leftOut: 2 });
+  t.like(await json(`import ${file}`), { rows: 4, failed: 0, leftOut: 2 });
+  t.regex((await run(`import --concurrency 1 ${file}`)).stdout, /imported 4 rows.*0 failed, 2 saved versions left out/);
+  const short = readFileSync(file as string, 'utf8').split('\n').filter((line) => line.length < 1000);
+  t.deepEqual(await kv.load(short.join('\n')), { rows: 3, failed: 0, failures: [], leftOut: 1 });
+  t.deepEqual(await versionsOf(kv, 'config/k'), [null]);
+  t.is((await versionsOf(kv, 'other/k')).filter((value) => value?.startsWith('x')).length, 1);
+});
+
 test.serial('rollback KEY --at affects no longer key, and accepts a duration', async (t) => {
   const { kv, run } = await nodeWithHistory(t);
   for (const key of ['config/a', 'config/ab']) await kv.put(key, 'old');
@@ -86,7 +104,7 @@ test.serial('rollback --at reports the keys that it cannot restore safely, and e
   for (const name of ['busy', 'ephemeral', 'got-ttl', 'overwritten']) await kv.put(`config/${name}`, 'old');
   for (const name of ['had-ttl', 'has-ttl']) await kv.put(`config/${name}`, 'old', { ttlMs: 600_000 });
   const at = await markTime();
-  for (let count = 0; count < 6; count += 1) await kv.put('config/busy', 'new');
+  for (let count = 0; count < 6; count += 1) await kv.put('config/busy', count % 2 === 0 ? 'other' : 'new');
   await kv.expire('config/got-ttl', 600_000);
   for (const name of ['overwritten', 'has-ttl']) await kv.put(`config/${name}`, 'new', { ttlMs: 600_000 });
   for (const name of ['had-ttl', '.keep', 'member']) await kv.put(`config/${name}`, 'new');
@@ -97,26 +115,30 @@ test.serial('rollback --at reports the keys that it cannot restore safely, and e
   const notes = [
     "skipped 'config/busy': its history no longer reaches back to that time",
     "skipped 'config/ephemeral': it is now ephemeral",
+    "skipped 'config/had-ttl': it had a TTL at that time or later, and the history does not save such values; --force deletes it",
     "skipped 'config/overwritten': its value has a TTL and is therefore not in the history; --force overwrites it",
     'the rollback ignores 3 keys with a TTL or without a history',
-    'KV_CONFLICT: the rollback is incomplete: it skips 3 keys',
+    'KV_CONFLICT: the rollback is incomplete: it skips 4 keys',
   ].map((line) => `keyval: ${line}\n`);
   const preview = await run(`rollback --prefix config/ --at ${at} --dry-run`);
   t.like(preview, {
     code: 4,
     stdout:
-      'skip\tconfig/busy\nskip\tconfig/ephemeral\nrestore\tconfig/got-ttl\ndelete\tconfig/had-ttl\nskip\tconfig/overwritten\n',
+      'skip\tconfig/busy\nskip\tconfig/ephemeral\nrestore\tconfig/got-ttl\nskip\tconfig/had-ttl\nskip\tconfig/overwritten\n',
   });
   t.like(await run(`rollback --prefix config/ --at ${at}`), {
     code: 4,
-    stdout: 'restored 1 key and deleted 1 key\n',
+    stdout: 'restored 1 key and deleted 0 keys\n',
     stderr: notes.join(''),
   });
-  const untouched = ['.keep', 'busy', 'ephemeral', 'has-ttl', 'member', 'overwritten'];
+  const untouched = ['.keep', 'busy', 'ephemeral', 'had-ttl', 'has-ttl', 'member', 'overwritten'];
   t.deepEqual(await contentOf(kv), {
     ...Object.fromEntries(untouched.map((name) => [`config/${name}`, 'new'])),
     'config/got-ttl': 'old',
   });
+  t.regex((await run('history config/had-ttl')).stdout, /^0\t.*\t\(had a TTL\)\n$/);
+  t.like(JSON.parse((await run('history config/had-ttl --output json')).stdout), [{ revision: '0', hadTtl: true }]);
+  t.deepEqual(await run(`rollback config/had-ttl --at ${at} --force`), ok('restored 0 keys and deleted 1 key\n'));
   t.deepEqual(await versionsOf(kv, 'config/had-ttl'), ['new', null]);
   t.is((await run(`rollback config/overwritten --at ${at} --force`)).code, 0);
   for (const key of ['config/got-ttl', 'config/overwritten'])
@@ -130,7 +152,7 @@ test.serial('rollback --at applies the longest policy to each key, and ignores k
   for (const key of keys) await kv.put(key, 'old');
   const at = await markTime();
   await kv.admin().setPolicy('config/late/', { history: 9 });
-  for (const key of [...keys, ...keys]) await kv.put(key, 'new');
+  for (const value of ['other', 'new']) for (const key of keys) await kv.put(key, value);
   const { code, stderr } = await run(`rollback --prefix config --at ${at}`);
   t.is(code, 4);
   t.regex(

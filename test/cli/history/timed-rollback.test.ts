@@ -1,11 +1,15 @@
-/** Tests what a rollback to a time does if other clients write between its listing and its own writes. */
+/** Tests what a rollback to a time does if other clients write between its listing and its own writes, and after an upgrade. */
 import test from 'ava';
 import { recordPrefixOf } from '../../../src/base/history-keys.ts';
 import { listKeys } from '../../../src/cli/history/listed-keys.ts';
 import { policiesOf, selectionOf } from '../../../src/cli/history/selection.ts';
 import { TimedRollback } from '../../../src/cli/history/timed-rollback.ts';
+import type { BytesClient } from '../../../src/cli/shared/connection.ts';
 import { Values } from '../../../src/cli/shared/values.ts';
+import { CURRENT_BUILD, HELD_BUILD } from '../../../src/testing/cluster/builds.ts';
 import { readyNode } from '../../helpers/node.ts';
+import { savedValues } from '../../node/policies/support.ts';
+import { scenario } from '../../node/support/stored-cluster.ts';
 import { contentOf, markTime } from './support.ts';
 
 test('a rollback skips the keys whose value or history changes after it has listed them', async (t) => {
@@ -33,3 +37,36 @@ test('a rollback skips the keys whose value or history changes after it has list
   );
   t.deepEqual(Object.values(await contentOf(kv)), ['newer', 'newer', 'bad', 'old', 'newer']);
 });
+
+scenario(
+  'after an upgrade, a rollback trusts neither the count nor the absences of records in format 1',
+  { prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
+  async (t, c) => {
+    const kv = c.client;
+    await kv.put('c/busy', 'then');
+    await kv.put('c/licence', 'valid', { ttlMs: 3_600_000 });
+    await kv.admin().setPolicy('c/', { history: 1 });
+    await c.sleep(60_000);
+    for (const value of ['same', 'same', 'same']) await kv.put('c/busy', value);
+    for (const key of ['c/licence', 'c/new']) await kv.put(key, 'bad');
+    Object.assign(c.seats[0] ?? {}, { build: CURRENT_BUILD });
+    await c.roll(null, c.seats.slice(0, 1));
+    await c.until(() => c.map.settings.clusterVersion === 10);
+    await kv.put('c/busy', 'same');
+    t.deepEqual(await savedValues(kv, 'c/busy'), ['same', 'same']);
+
+    const bytes = c.sim.addClient({ codec: 'buffer' }).client as unknown as BytesClient;
+    const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: 'c/' }));
+    // The simulated time is unrelated to the clock by which the rollback lets a history expire.
+    const policies = (await policiesOf(bytes, selection)).map((policy) => ({ ...policy, historyTtlMs: Infinity }));
+    const plan = { atMs: (policies[0]?.historySinceMs ?? 0) + 30_000, policies, isDryRun: false };
+    const rollBack = (overwritesExpiring: boolean): Promise<string[]> =>
+      Array.fromAsync(
+        new TimedRollback(bytes, { ...plan, overwritesExpiring, ephemeralKeys: new Set() }).run(listKeys(bytes, selection)),
+        (step) => (step.action === 'skip' ? step.reason : step.action),
+      );
+    t.deepEqual(await rollBack(false), ['truncated', 'maybe-ttl', 'maybe-ttl']);
+    t.deepEqual(await rollBack(true), ['truncated', 'delete', 'delete']);
+    t.deepEqual(await rollBack(true), ['truncated', 'unchanged', 'unchanged']);
+  },
+);

@@ -32,6 +32,7 @@ scenario('a nearly full collection is reported once, until any gateway shrinks i
   t.deepEqual(await reported(), [{ bytes: THRESHOLD + 1, key: 'h', key64: btoa('h') }]);
   await other.call('RENAME', 'h', '{h}2');
   t.like(await reported(), [{ key: '{h}2' }]);
+  await c.client.admin().setPolicy('{h}', { history: 5 }); // The saved version does not count.
   await fill(other, '{h}2', THRESHOLD);
   t.deepEqual(await reported(), []);
 });

@@ -5,9 +5,11 @@
  * - If a write changes a key that had a history when the write was appended, the newest record is the previous state.
  * - A key's records are its last saved states, with their values and without a hole. Only expiry may remove another.
  * - A key retains one more record than its policy's `history`, and each entry removes up to four beyond that.
+ * - From cluster version 10, it retains another, equal states share a record, and a record of an absence names its kind.
  * - The times of a key's records never decrease.
  */
 import type { Policy } from '../../../src/base/policies.ts';
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import type { KeyTable } from '../../../src/keyspace/key-table.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
@@ -25,13 +27,17 @@ const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 const RECORD_BYTES: Uint8Array = encoder.encode(RECORD_PREFIX);
 
-/** A key's state as a history sees it. A key that is ephemeral or has a TTL is absent. */
+/** A key's state as a history sees it. A key that is absent, ephemeral or has a TTL has the revision 0. */
 interface KeyState {
   readonly revision: bigint;
   readonly valueHash: number;
 }
 
-const ABSENT: KeyState = { revision: 0n, valueHash: hashOf(new Uint8Array(0), []) };
+const stateWithoutValue = (kind: string): KeyState => ({ revision: 0n, valueHash: hashOf(encoder.encode(kind), []) });
+const ABSENT: KeyState = stateWithoutValue('absent');
+const EXPIRING: KeyState = stateWithoutValue('ttl');
+/** What format 1 saves for either. */
+const UNKNOWN: KeyState = stateWithoutValue('');
 
 interface Saved extends KeyState {
   /** The revision of the entry that saved the state. */
@@ -48,8 +54,8 @@ interface Model {
   readonly states: Map<string, KeyState>;
   /** The records that each key must have, oldest first. */
   readonly saved: Map<string, Saved[]>;
-  /** The policies that the primary had when it appended each entry that is not applied yet. */
-  readonly policies: Map<bigint, readonly Policy[]>;
+  /** The cluster map that the primary had when it appended each entry that is not applied yet. */
+  readonly maps: Map<bigint, ClusterMap | null>;
 }
 
 export class HistoryWatch extends RunPart<RunContext> {
@@ -65,7 +71,7 @@ export class HistoryWatch extends RunPart<RunContext> {
       isAfterSave: false,
       states: new Map(),
       saved: new Map(),
-      policies: new Map(),
+      maps: new Map(),
     }));
   }
 
@@ -75,7 +81,7 @@ export class HistoryWatch extends RunPart<RunContext> {
       primary.append = (...entry): number => {
         const position = append(...entry);
         const revision = revisionOf(log.epoch(position), log.operation(position));
-        this.#models[id]?.policies.set(revision, node.clusterMap?.policies ?? []);
+        this.#models[id]?.maps.set(revision, node.clusterMap);
         return position;
       };
     });
@@ -121,28 +127,34 @@ export class HistoryWatch extends RunPart<RunContext> {
   #onApplied(model: Model, state: PartitionState, changed: ReadonlySet<string>): void {
     const { kind, data, body, end } = state.entry;
     model.revision = state.appliedRevision;
-    const policies = model.policies.get(model.revision) ?? [];
-    model.policies.delete(model.revision);
+    const { policies = [], settings } = model.maps.get(model.revision) ?? {};
+    const isFormat2 = (settings?.clusterVersion ?? 0) >= 10;
+    model.maps.delete(model.revision);
     if (model.isAfterSave && kind === EntryKind.barrier) this.counters.count('savesWithoutWrites');
     model.isAfterSave = kind === EntryKind.saveVersion;
-    if (model.isAfterSave) this.#onSave(model, decoder.decode(data.subarray(body + SAVE_KEY, end)), state, policies);
+    if (model.isAfterSave) this.#onSave(model, decoder.decode(data.subarray(body + SAVE_KEY, end)), state, policies, isFormat2);
     for (const key of changed) {
       if (kind === EntryKind.expireKey) this.#onExpired(model, key, state);
       if (this.#prefixes.some((prefix) => key.startsWith(prefix))) this.#onChanged(model, key, state, policies);
     }
   }
 
-  #onSave(model: Model, key: string, state: PartitionState, policies: readonly Policy[]): void {
+  #onSave(model: Model, key: string, state: PartitionState, policies: readonly Policy[], isFormat2: boolean): void {
     const { history, historyTtlMs = 0 } = policyOf(policies, 'history', key) ?? {};
     if (typeof history !== 'number') return this.world.fail(RULE, `'${key}' was saved, although it has no history`);
-    const current = model.states.get(key) ?? ABSENT;
+    const actual = model.states.get(key) ?? ABSENT;
+    const current = actual.revision === 0n && !isFormat2 ? UNKNOWN : actual;
     const records = recordsIn(state.keys, encoder.encode(`${RECORD_PREFIX}${key}\0`)).get(key) ?? [];
     const before = model.saved.get(key) ?? [];
     // An absence need not be recorded yet. If the write ends it, `#onChanged` demands its record.
     if (current.revision !== 0n || records.at(-1)?.savedAt === model.revision) {
-      const earlier = before.at(-1)?.revision === current.revision ? before.slice(0, -1) : before;
+      const newest = before.at(-1);
+      const isReplaced = isFormat2
+        ? newest?.valueHash === current.valueHash && (newest.revision === 0n) === (current.revision === 0n)
+        : newest?.revision === current.revision;
+      const earlier = isReplaced ? before.slice(0, -1) : before;
       const saved = { ...current, savedAt: model.revision, deadlineMs: state.appliedTimeMs + historyTtlMs };
-      const length = Math.max(history + 1, before.length + 1 - REMOVALS_MAX);
+      const length = Math.max(history + (isFormat2 ? 2 : 1), before.length + 1 - REMOVALS_MAX);
       const previousMs = before.at(-1)?.timeMs ?? 0;
       const { timeMs = previousMs } = records.at(-1) ?? {};
       if (timeMs < previousMs)
@@ -186,7 +198,8 @@ export class HistoryWatch extends RunPart<RunContext> {
 }
 
 function stateAt(keys: KeyTable, slot: number): KeyState {
-  if (slot < 0 || keys.deadlineMs(slot) !== 0 || keys.isEphemeral(slot)) return ABSENT;
+  if (slot < 0) return ABSENT;
+  if (keys.deadlineMs(slot) !== 0 || keys.isEphemeral(slot)) return EXPIRING;
   return { revision: revisionOf(keys.epoch(slot), keys.operation(slot)), valueHash: valueHashAt(keys, slot) };
 }
 

@@ -5,6 +5,7 @@ import type { KeyTable } from '../../../src/keyspace/key-table.ts';
 export const RECORD_PREFIX = '.keyval-history/';
 
 const RECORD = /^\.keyval-history\/([^\0]+)\0(?:\{\1\})?([0-9a-f]{16})([0-9a-f]{16})([0-9a-f]{12})\/\.keep$/;
+const FORMAT_2_BIT: bigint = 1n << 31n;
 const decoder = new TextDecoder();
 
 export function keyAt(keys: KeyTable, slot: number): string {
@@ -18,7 +19,7 @@ export function readRecordName(
 ): { key: string; savedAt: bigint; revision: bigint; timeMs: number } | null {
   const [, key, savedAt, revision, time] = RECORD.exec(name) ?? [];
   if (key === undefined) return null;
-  return { key, savedAt: BigInt(`0x${savedAt}`), revision: BigInt(`0x${revision}`), timeMs: Number(`0x${time}`) };
+  return { key, savedAt: BigInt(`0x${savedAt}`) & ~FORMAT_2_BIT, revision: BigInt(`0x${revision}`), timeMs: Number(`0x${time}`) };
 }
 
 /** Returns the policy with the longest prefix of `key` among those that have `rule`. */
