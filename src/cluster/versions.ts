@@ -66,5 +66,3 @@ export const ERASURE_VERSION = 10;
 export const TWO_REPLICAS_VERSION = 10;
 /** Adds the default store, the default mode `through`, and filling the stores before that mode starts (S39, S40). */
 export const DEFAULT_STORE_VERSION = 10;
-/** Adds format 2 of the records of a history (Q11, Q12). */
-export const RECORD_FORMAT_2_VERSION = 10;

@@ -125,7 +125,7 @@ test('an invalid request for a history fails with a code, and its message names 
 
 test('a listing with values includes at most 1 MiB of them', async (t) => {
   const { ask } = await started;
-  for (let count = 0; count < 21; count += 1) await put(ask, 'c/many', 'v'.repeat(MIB / 16));
+  for (let count = 0; count < 21; count += 1) await put(ask, 'c/many', `${count}`.padEnd(MIB / 16, 'v'));
   const versions = await versionsOf(ask, 'c/many');
   t.deepEqual([versions.length, versions.filter(({ value }) => value).length], [21, 16]);
 });

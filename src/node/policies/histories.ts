@@ -3,13 +3,15 @@ import { copyBytes, writeU48 } from '../../base/bytes.ts';
 import { ABSENCE_VALUES, HISTORY_KEY_BYTES_MAX, recordNameLength } from '../../base/history-keys.ts';
 import { type Policy, quotaCostOf } from '../../base/policies.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
-import { RECORD_FORMAT_2_VERSION } from '../../cluster/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as entry from '../../state/operations/save-version.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Effect, type WriteChanges } from './write-changes.ts';
+
+/** The cluster version from which records have format 2 (Q11). */
+const FORMAT_2_VERSION = 10;
 
 const body: Uint8Array = new Uint8Array(entry.SAVE_KEY + HISTORY_KEY_BYTES_MAX);
 
@@ -38,7 +40,7 @@ export class Histories {
   ): void {
     const { keys } = partition.state;
     writeU48(body, entry.SAVE_TIME, Math.max(0, Math.floor(ports.clock.unixMs())));
-    const format = (clusterMap?.settings.clusterVersion ?? 0) >= RECORD_FORMAT_2_VERSION ? entry.SAVE_FORMAT_2 : 0;
+    const format = (clusterMap?.settings.clusterVersion ?? 0) >= FORMAT_2_VERSION ? entry.SAVE_FORMAT_2 : 0;
     while (changes.next()) {
       const { keyStart, keyEnd } = changes;
       const policy = this.policyOf(bytes, keyStart, keyEnd);

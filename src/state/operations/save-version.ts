@@ -90,9 +90,15 @@ function valueIn(keys: KeyTable, slot: number): Uint8Array {
 }
 
 function hasValue(keys: KeyTable, slot: number, value: Uint8Array): boolean {
-  if (keys.valueLength(slot) !== value.length) return false;
-  // A value can have 64 MiB, for which a loop in JavaScript would block every replica.
-  return keys.largeValue(slot) === value || Buffer.compare(valueIn(keys, slot), value) === 0;
+  const { length } = value;
+  if (keys.valueLength(slot) !== length) return false;
+  const own = valueIn(keys, slot);
+  if (own === value) return true;
+  // A value can have 64 MiB, so the loop compares four bytes at a time.
+  const [one, other] = [new DataView(own.buffer, own.byteOffset), new DataView(value.buffer, value.byteOffset)];
+  let at = 0;
+  for (; at + 4 <= length; at += 4) if (one.getInt32(at, true) !== other.getInt32(at, true)) return false;
+  return bytesEqual(own, at, value, at, length - at);
 }
 
 function writeRevision(at: number, epoch: number, operation: number): void {

@@ -71,23 +71,32 @@ test.serial('rollback --at previews and undoes a bad import, and can itself be u
   t.deepEqual(await contentOf(kv), imported);
 });
 
-test.serial('imports and restores leave out and count the records of keys that have a history, and write the others', async (t) => {
-  const [source, { kv, run }] = [await nodeWithHistory(t), await nodeWithHistory(t)];
-  await source.kv.admin().setPolicy('other/', { history: 5 });
-  // The record of the large value is too long for a LOAD request.
-  for (const value of ['x'.repeat(1_100_000), 'v2']) for (const key of ['config/k', 'other/k']) await source.kv.put(key, value);
-  const [file, backup] = ['export', 'backup'].map((name) => join(folderFor(t), name));
-  for (const line of [`export ${file}`, `backup ${backup}`]) t.is((await source.run(line)).code, 0);
-  const json = async (line: string): Promise<object> => JSON.parse((await run(`${line} --output json`)).stdout);
-  t.like(await json(`restore ${backup}`), { restored: 4, leftOut: 2, skipped: 0 });
-  t.like(await json(`restore --compare ${backup}`), { same: 4, missing: 0, leftOut: 2 });
-  t.like(await json(`import ${file}`), { rows: 4, failed: 0, leftOut: 2 });
-  t.regex((await run(`import --concurrency 1 ${file}`)).stdout, /imported 4 rows.*0 failed, 2 saved versions left out/);
-  const short = readFileSync(file as string, 'utf8').split('\n').filter((line) => line.length < 1000);
-  t.deepEqual(await kv.load(short.join('\n')), { rows: 3, failed: 0, failures: [], leftOut: 1 });
-  t.deepEqual(await versionsOf(kv, 'config/k'), [null]);
-  t.is((await versionsOf(kv, 'other/k')).filter((value) => value?.startsWith('x')).length, 1);
-});
+test.serial(
+  'imports and restores leave out and count the records of keys that have a history, and write the others',
+  async (t) => {
+    const [source, { kv, run }] = [await nodeWithHistory(t), await nodeWithHistory(t)];
+    await source.kv.admin().setPolicy('other/', { history: 5 });
+    // The record of the large value is too long for a LOAD request.
+    for (const value of ['x'.repeat(1_100_000), 'v2'])
+      for (const key of ['config/k', 'other/k']) await source.kv.put(key, value);
+    const [file, backup] = ['export', 'backup'].map((name) => join(folderFor(t), name));
+    for (const line of [`export ${file}`, `backup ${backup}`]) t.is((await source.run(line)).code, 0);
+    const json = async (line: string): Promise<object> => JSON.parse((await run(`${line} --output json`)).stdout);
+    t.like(await json(`restore ${backup}`), { restored: 4, leftOut: 2, skipped: 0 });
+    t.like(await json(`restore --compare ${backup}`), { same: 4, missing: 0, leftOut: 2 });
+    t.like(await json(`import ${file}`), { rows: 4, failed: 0, leftOut: 2 });
+    t.regex(
+      (await run(`import --concurrency 1 ${file}`)).stdout,
+      /imported 4 rows.*0 failed, 2 saved versions left out/,
+    );
+    const short = readFileSync(file as string, 'utf8')
+      .split('\n')
+      .filter((line) => line.length < 1000);
+    t.deepEqual(await kv.load(short.join('\n')), { rows: 3, failed: 0, failures: [], leftOut: 1 });
+    t.deepEqual(await versionsOf(kv, 'config/k'), [null]);
+    t.is((await versionsOf(kv, 'other/k')).filter((value) => value?.startsWith('x')).length, 1);
+  },
+);
 
 test.serial('rollback KEY --at affects no longer key, and accepts a duration', async (t) => {
   const { kv, run } = await nodeWithHistory(t);

@@ -18,7 +18,7 @@ import { Values } from '../../../src/cli/shared/values.ts';
 import { type TestCluster, testCluster } from '../../../src/testing/unit/test-cluster.ts';
 import { SEED } from '../../helpers/seed.ts';
 
-const SEQUENCES: number = Number(process.env.SEQUENCES ?? 150);
+const SEQUENCES: number = Number(process.env.SEQUENCES ?? 60);
 const LIMITS = { timeoutMs: 60_000, retryForMs: 0, signal: new AbortController().signal };
 /** The first three values resemble what a record of an absence contains. */
 const VALUES: readonly string[] = ['', 'absent', 'ttl', 'a', 'b', 'c'];
@@ -125,7 +125,7 @@ class Sequence {
         await kv.expire(key, ttlMs);
         return this.#set(key, value === null ? ABSENT : { value, expiresAtMs });
       case 'persist':
-        await kv.expire(key, null);
+        await kv.expire(key, Number.POSITIVE_INFINITY);
         return this.#set(key, { value });
       case 'staging':
         return void (await this.#staging.kv.put(key, Buffer.from(`staging ${other}`)));

@@ -21,6 +21,12 @@ test('times from logs and databases are accepted if they have a zone, and rounde
     '2026-03-01 02:30:00.123456789 +0100 CET',
   ];
   for (const form of forms) t.is(parseZonedTime(form), Date.UTC(2026, 2, 1, 1, 30, 0, 123), form);
-  for (const form of ['2026-03-01 01:30:00.123456', '2026-03-01 02:30:00 CET', '2026-02-30 01:30:00 UTC', '2026-03-01', ''])
+  for (const form of [
+    '2026-03-01 01:30:00.123456',
+    '2026-03-01 02:30:00 CET',
+    '2026-02-30 01:30:00 UTC',
+    '2026-03-01',
+    '',
+  ])
     t.is(parseZonedTime(form), null, form);
 });

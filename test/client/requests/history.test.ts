@@ -34,7 +34,7 @@ test.serial('history yields the previous states with their times, newest first',
   t.deepEqual(await Array.fromAsync(kv.history('config/k')), [
     { revision: second, value: '', replacedAt: new Date(startMs + 5000) },
     { revision: first, value: 'a', replacedAt: new Date(startMs + 5000) },
-    { revision: 0n, value: null, replacedAt: new Date(startMs) },
+    { revision: 0n, value: null, replacedAt: new Date(startMs), hadTtl: false },
   ]);
   t.deepEqual(await valuesOf(kv.history('config/k', { values: false })), [null, null, null]);
   t.deepEqual(await valuesOf(kv.history('config/other')), []);
@@ -76,7 +76,7 @@ test.serial('rollback restores a value or an absence, and can itself be undone',
 test.serial('rollback changes nothing if its condition or fence fails, or the revision is not retained', async (t) => {
   const { kv } = await setUp(t, 1);
   const dropped = await kv.put('config/k', 'a');
-  await kv.put('config/k', 'b');
+  for (const value of ['b1', 'b2']) await kv.put('config/k', value);
   const retained = await kv.put('config/k', 'c');
   await kv.put('config/k', 'd');
   for (const revision of [dropped, 0n, -1n])

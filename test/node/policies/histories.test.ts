@@ -27,7 +27,10 @@ scenario('unchanged writes get revisions, but push no version out and are not li
   const kv = c.client;
   await kv.admin().setPolicy('c/', { history: 2 });
   // The large values differ only in their last byte.
-  for (const [key, start] of [['c/small', ''], ['c/large', 'x'.repeat(100_000)]] as const) {
+  for (const [key, start] of [
+    ['c/small', ''],
+    ['c/large', 'x'.repeat(100_000)],
+  ] as const) {
     const [good, bad] = [`${start}g`, `${start}b`];
     const revisions: bigint[] = [];
     for (const value of [good, good, bad, bad, bad, bad, bad, bad]) revisions.push(await kv.put(key, value));
@@ -41,16 +44,25 @@ scenario('unchanged writes get revisions, but push no version out and are not li
   }
 });
 
-scenario('a record says whether the key was absent or had a TTL, and no value is mistaken for that', {}, async (t, c) => {
-  const kv = c.client;
-  await kv.admin().setPolicy('c/', { history: 9 });
-  await kv.put('c/k', 'absent');
-  await kv.put('c/k', 'expiring', { ttlMs: 600_000 });
-  await kv.put('c/k', 'ttl');
-  await kv.put('c/k', 'last');
-  for (const values of [true, false])
-    t.deepEqual(await Array.fromAsync(kv.history('c/k', { values }), ({ hadTtl }) => hadTtl), [undefined, true, undefined, false]);
-});
+scenario(
+  'a record says whether the key was absent or had a TTL, and no value is mistaken for that',
+  {},
+  async (t, c) => {
+    const kv = c.client;
+    await kv.admin().setPolicy('c/', { history: 9 });
+    await kv.put('c/k', 'absent');
+    await kv.put('c/k', 'expiring', { ttlMs: 600_000 });
+    await kv.put('c/k', 'ttl');
+    await kv.put('c/k', 'last');
+    for (const values of [true, false])
+      t.deepEqual(await Array.fromAsync(kv.history('c/k', { values }), ({ hadTtl }) => hadTtl), [
+        undefined,
+        true,
+        undefined,
+        false,
+      ]);
+  },
+);
 
 scenario('new records follow an imported one with a higher revision and a later time', {}, async (t, c) => {
   const kv = c.client;

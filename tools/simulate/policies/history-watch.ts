@@ -132,7 +132,8 @@ export class HistoryWatch extends RunPart<RunContext> {
     model.maps.delete(model.revision);
     if (model.isAfterSave && kind === EntryKind.barrier) this.counters.count('savesWithoutWrites');
     model.isAfterSave = kind === EntryKind.saveVersion;
-    if (model.isAfterSave) this.#onSave(model, decoder.decode(data.subarray(body + SAVE_KEY, end)), state, policies, isFormat2);
+    if (model.isAfterSave)
+      this.#onSave(model, decoder.decode(data.subarray(body + SAVE_KEY, end)), state, policies, isFormat2);
     for (const key of changed) {
       if (kind === EntryKind.expireKey) this.#onExpired(model, key, state);
       if (this.#prefixes.some((prefix) => key.startsWith(prefix))) this.#onChanged(model, key, state, policies);

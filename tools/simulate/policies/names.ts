@@ -19,7 +19,12 @@ export function readRecordName(
 ): { key: string; savedAt: bigint; revision: bigint; timeMs: number } | null {
   const [, key, savedAt, revision, time] = RECORD.exec(name) ?? [];
   if (key === undefined) return null;
-  return { key, savedAt: BigInt(`0x${savedAt}`) & ~FORMAT_2_BIT, revision: BigInt(`0x${revision}`), timeMs: Number(`0x${time}`) };
+  return {
+    key,
+    savedAt: BigInt(`0x${savedAt}`) & ~FORMAT_2_BIT,
+    revision: BigInt(`0x${revision}`),
+    timeMs: Number(`0x${time}`),
+  };
 }
 
 /** Returns the policy with the longest prefix of `key` among those that have `rule`. */
