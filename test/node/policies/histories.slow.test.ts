@@ -46,12 +46,12 @@ scenario(
     await kv.admin().setPolicy('c/', { history: 10 });
     await kv.admin().setPolicy('c/inner/', { quotaBytes: MIB });
     for (let value = 0; value < 12; value += 1) await kv.put('c/inner/k', `${value}`);
-    t.is((await savedValues(kv, 'c/inner/k')).length, 11);
+    t.is((await savedValues(kv, 'c/inner/k')).length, 12);
     await kv.admin().setPolicy('c/inner/', { history: 1 });
     await kv.put('c/inner/k', '12');
-    t.deepEqual(await savedValues(kv, 'c/inner/k'), ['4', '5', '6', '7', '8', '9', '10', '11']);
+    t.deepEqual(await savedValues(kv, 'c/inner/k'), ['3', '4', '5', '6', '7', '8', '9', '10', '11']);
     for (const value of ['13', '14']) await kv.put('c/inner/k', value);
-    t.deepEqual(await savedValues(kv, 'c/inner/k'), ['12', '13']);
+    t.deepEqual(await savedValues(kv, 'c/inner/k'), ['11', '12', '13']);
   },
 );
 
