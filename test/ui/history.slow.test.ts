@@ -131,7 +131,7 @@ async function restoreAfterConflict(scene: Scene): Promise<void> {
 async function restoreOldestVersion(scene: Scene): Promise<void> {
   const { page, client } = scene;
   await client.admin().setPolicy('shop/short', { history: 1 });
-  const [oldest] = await openFirstOf(scene, 'shop/short', 'first', 'second', 'third');
+  const [oldest] = await openFirstOf(scene, 'shop/short', 'first', 'second', 'third', 'fourth');
   await button(page, 'Restore').click();
   await button(page, 'Restore version').click();
   await page.locator('summary', { hasText: `revision ${oldest}` }).waitFor({ state: 'detached' });

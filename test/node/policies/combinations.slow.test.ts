@@ -33,7 +33,7 @@ async function expectPoliciesToHold(
   t.true(highestUse(c, 'cache/') > 0.7 && highestUse(c, 'cache/') <= 0.9, `the use is ${highestUse(c, 'cache/')}`);
   t.deepEqual(
     await savedValues(kv, 'config/k'),
-    [4n, 3n, 2n, 1n].map((back) => `${count - back}`),
+    [5n, 4n, 3n, 2n, 1n].map((back) => `${count - back}`),
   );
   t.deepEqual(await replicaVerdicts(c), ['same']);
 }
