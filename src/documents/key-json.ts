@@ -66,6 +66,15 @@ export const KEY_SCHEMAS = {
   }),
   /** The new revision, or 0 if the key is now absent. */
   RolledBack: v.object({ revision: digits }),
+  DeletedKeys: v.array(
+    v.object({
+      ...textOrBase64('key'),
+      /** The revision of the newest saved value. */
+      revision: digits,
+      /** The Unix time at which that value was deleted or replaced. */
+      replacedAtMs: count,
+    }),
+  ),
   hotKey,
   HotKeys: v.object({
     /** The most frequently read key comes first. */

@@ -9,6 +9,7 @@ import { PERMITS_MAX } from '../protocol/write.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { publishMessage, subscribeToChannel, subscribeToPrefix } from './channels.ts';
+import { deletedKeysRoute } from './deleted-keys.ts';
 import { getHistory, postRollback } from './history.ts';
 import { limitRoute } from './limits.ts';
 import { lockAdminRoutes } from './lock-admin.ts';
@@ -289,6 +290,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/history?key': selectedBy('key', history),
     '/rollback/{key}': rollback,
     '/rollback?key': selectedBy('key', rollback),
+    '/deleted-keys': { GET: deletedKeysRoute },
     '/lock/{key}': lock,
     '/lock?key': selectedBy('key', lock),
     ...lockAdminRoutes,

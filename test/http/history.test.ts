@@ -144,6 +144,43 @@ test('at a full quota, a write and a rollback get the 503 of other memory errors
   t.like(await ask(`POST /rollback/full/k?to=${revision}`), full);
 });
 
+/** Follows the Link headers of a listing of deleted keys, and returns the names on each page. */
+async function deletedPages(ask: Ask, query: string): Promise<string[][]> {
+  const { json, headers } = await ask(`GET /deleted-keys?${query}`);
+  const next = /^<\?(.*)>/.exec(`${headers.link}`)?.[1];
+  const names = json.map(({ key, key64 }: Record<string, string>) => key ?? key64);
+  return [names, ...(next === undefined ? [] : await deletedPages(ask, next))];
+}
+
+test('the listing of deleted keys has only the missing keys with a saved value, in pages', async (t) => {
+  const { ask, client } = await started;
+  const names = ['c/d/', 'c/d/a', 'c/d/a/b', 'c/d/a:', 'c/d/{tag}'];
+  for (const key of [...names, Buffer.from('c/d/\xff', 'latin1'), 'c/d', 'c/d/back']) {
+    await client.put(key, 'first');
+    await client.delete(key);
+  }
+  const revision = await put(ask, 'c/d/a', 'last');
+  await client.delete('c/d/a');
+  await client.put('c/d/back', 'again');
+  await ask('PUT /kv/c/d/never', 'rejected', { 'if-match': '"1"' });
+  await client.put('.keyval-history/c/d/ordinary', 'not a record');
+  const all = [...names, 'Yy9kL/8='];
+  t.deepEqual(await deletedPages(ask, 'prefix=c/d/'), [all]);
+  t.deepEqual(await deletedPages(ask, 'prefix=c/d/&limit=2'), [all.slice(0, 2), all.slice(2, 4), all.slice(4)]);
+  const [{ replacedAtMs } = { replacedAtMs: 0 }] = await versionsOf(ask, 'c/d/a');
+  t.deepEqual((await ask('GET /deleted-keys?prefix=c/d/a')).json[0], { key: 'c/d/a', revision, replacedAtMs });
+  for (const query of ['prefix=c/d/a%00', 'prefix=c/d/&after=z']) t.deepEqual(await deletedPages(ask, query), [[]]);
+  t.like(await ask('GET /deleted-keys?limit=0'), { status: 400, json: { code: 'KV_USAGE' } });
+});
+
+test('a page of deleted keys ends after about 2,000 versions, even if it is empty', async (t) => {
+  const { ask, client } = await started;
+  const keys = Array.from({ length: 100 }, (_, index) => `c/busy/${index}`);
+  for (let round = 0; round < 21; round += 1) await Promise.all(keys.map((key) => client.put(key, `${round}`)));
+  await client.delete('c/busy/99');
+  t.deepEqual(await deletedPages(ask, 'prefix=c/busy/'), [[], ['c/busy/99']]);
+});
+
 test('every node lists, sends and restores large values, for the users who may use the key', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const entries = [
@@ -193,4 +230,10 @@ test('every node lists, sends and restores large values, for the users who may u
     audited.filter((line) => line.endsWith('/k')),
     ['ann http put c/ann/k', 'ann http delete c/ann/k'],
   );
+
+  await kv.delete('c/ann');
+  t.deepEqual(await deletedPages(as('ann'), 'prefix=c/ann/&after=c'), [['c/ann/k']]);
+  t.deepEqual(await deletedPages(as('reader'), 'prefix=c/'), [['c/ann', 'c/ann/k']]);
+  for (const query of ['', '?prefix=c/ann']) t.is((await as('ann')(`GET /deleted-keys${query}`)).status, 403);
+  t.is((await as('writer')('GET /deleted-keys?prefix=c/')).status, 403);
 });
