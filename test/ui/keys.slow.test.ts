@@ -269,6 +269,10 @@ async function createWithoutReading({ t, page, client }: Scene): Promise<void> {
   await keyField.fill('shop/unsaved');
   t.true(await warnsOnUnload(page));
   await button(page, 'Log out').click();
+  await page.getByRole('dialog', { name: 'Discard your drafts?' }).getByRole('button', { name: 'Cancel' }).click();
+  t.is(await keyField.inputValue(), 'shop/unsaved');
+  await button(page, 'Log out').click();
+  await button(page, 'Discard and log out').click();
   await logIn(page, 'inbox', PASSWORD);
   t.false(await warnsOnUnload(page));
   await keyField.fill(String.raw`inbox/C:\new`);

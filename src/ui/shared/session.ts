@@ -53,6 +53,10 @@ export function useDraftSlot<T>(form: string): DraftSlot<T> {
   };
 }
 
+export function hasDrafts(): boolean {
+  return drafts.size > 0;
+}
+
 /** Drops the drafts of all users. */
 export function dropDrafts(): void {
   drafts.clear();

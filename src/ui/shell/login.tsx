@@ -4,9 +4,10 @@ import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { WhoamiDocument } from '../../documents/status-json.ts';
 import { Api, ApiError, type Credentials } from '../shared/api.ts';
+import { Confirm } from '../shared/confirm.tsx';
 import { ErrorNotice, Page } from '../shared/page.tsx';
 import { type Polled, toApiError, usePoll } from '../shared/poll.ts';
-import { dropDrafts, type Session } from '../shared/session.ts';
+import { dropDrafts, hasDrafts, type Session } from '../shared/session.ts';
 
 const RELOAD_MS = 5000;
 const LOGIN_ENDED = 'your login has ended because the password has changed or the user was removed; log in again';
@@ -48,6 +49,28 @@ export function Login({ error, onLogIn }: LoginProps): VNode {
         Log in
       </button>
     </form>
+  );
+}
+
+/** The button that logs out. It asks first if that would discard a draft. */
+export function LogOut({ onLogOut }: { onLogOut(): void }): VNode {
+  const [isAsking, setAsking] = useState(false);
+  return (
+    <>
+      <button type="button" onClick={() => (hasDrafts() ? setAsking(true) : onLogOut())}>
+        Log out
+      </button>
+      {isAsking && (
+        <Confirm
+          title="Discard your drafts?"
+          action="Discard and log out"
+          onConfirm={async () => onLogOut()}
+          onClose={() => setAsking(false)}
+        >
+          <p>You have edited keys without saving them. Logging out discards those drafts.</p>
+        </Confirm>
+      )}
+    </>
   );
 }
 

@@ -7,12 +7,13 @@ import { ClusterView } from '../cluster/cluster-view.tsx';
 import { KeysView } from '../keys/keys-view.tsx';
 import { LocksView } from '../locks/locks-view.tsx';
 import { SchedulesView } from '../schedules/schedules-view.tsx';
+import { formatSentence } from '../shared/format.ts';
 import { Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { linkTo, type Route, useRoute } from '../shared/route.ts';
 import { SessionContext } from '../shared/session.ts';
 import { TopView } from '../top/top-view.tsx';
 import { HeaderHealth, StaleGuard } from './health.tsx';
-import { Login, type LoginState, useLogin } from './login.tsx';
+import { Login, type LoginState, LogOut, useLogin } from './login.tsx';
 
 /** Each view handles the routes whose path starts with its own. */
 const VIEWS = [
@@ -43,11 +44,7 @@ export function Shell(): VNode {
           <div class="account">
             <HeaderHealth />
             {name !== null && <UserText text={name} />}
-            {login.logOut && (
-              <button type="button" onClick={login.logOut}>
-                Log out
-              </button>
-            )}
+            {login.logOut && <LogOut onLogOut={login.logOut} />}
           </div>
         </Header>
         <Main route={route}>
@@ -69,7 +66,7 @@ function LoggedOut({ whoami, error, logIn }: LoginState): VNode {
               <Login error={error} onLogIn={logIn} />
             ) : (
               <Page title="No access">
-                <Notice tone="warning">{printable(reason)}</Notice>
+                <Notice tone="warning">{formatSentence(printable(reason))}</Notice>
               </Page>
             )
           }
