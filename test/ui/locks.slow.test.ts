@@ -15,6 +15,14 @@ function fitsScreen(element: Locator): Promise<boolean> {
   return element.evaluate((node) => node.getBoundingClientRect().right <= 375);
 }
 
+/** Returns whether the text of an element ends within its table cell and the window. */
+function isUnclipped(element: Locator): Promise<boolean> {
+  return element.evaluate((node) => {
+    const { right } = node.getBoundingClientRect();
+    return right <= node.closest('th').getBoundingClientRect().right && right <= node.ownerDocument.body.clientWidth;
+  });
+}
+
 needs('chromium')('an operator can find, inspect and forcibly release a lock in the dashboard', async (t) => {
   const { url, connect } = await dashboardCluster(t, PORT, '--partitions', '8');
   const named = (name: string) => connect({ name });
@@ -78,6 +86,12 @@ needs('chromium')('an operator can find, inspect and forcibly release a lock in 
   await alice.lock('long'.repeat(300));
   await table('Held locks').getByText('too long to open here (1,200 bytes). Use keyval locks show KEY').waitFor();
   t.true(await fitsScreen(page.getByText('2 waiting')));
+  const payment = 'orders/0b1f6c1e-52a7-4c0e-9d3b-7f41a2c9e8d5/payment';
+  await alice.lock(payment);
+  for (const width of [1280, 375]) {
+    await page.setViewportSize({ width, height: 800 });
+    t.true(await isUnclipped(table('Held locks').getByText(payment)));
+  }
   await page.getByRole('searchbox').fill('k\\xff');
   await page.getByText('1 lock.').waitFor();
   await link('k\\xff').waitFor();
@@ -103,8 +117,8 @@ needs('chromium')('an operator can find, inspect and forcibly release a lock in 
   await next.release();
   await page.locator('[aria-label=Holders]').getByText(HOSTILE_SHOWN).waitFor();
   await dialog.getByRole('button', { name: 'Break lock' }).click();
-  await dialog.getByText('KV_NOT_HELD').waitFor();
-  await page.keyboard.press('Escape');
+  await page.getByText('The holder had already released the lock.').waitFor();
+  await dialog.waitFor({ state: 'detached' });
   await page.locator('main:focus').waitFor();
   t.is((await alice.admin().lock('shop/order')).lock?.holders[0]?.name, HOSTILE);
 
@@ -115,6 +129,15 @@ needs('chromium')('an operator can find, inspect and forcibly release a lock in 
   await page.goto(`${url}#/locks/show?key=gpu`);
   await table('Holders').getByText('1 of 2 permits').waitFor();
   await table('Holders').getByText('2 of 4 permits').waitFor();
+
+  // The reply imitates an expired lease: the token is no longer held, and appears among the losses.
+  await table('Holders').getByRole('row', { name: /alice/ }).getByRole('button').click();
+  await page.route(/token=/, async (route) => {
+    await route.fetch();
+    await route.fulfill({ status: 409, json: { code: 'KV_NOT_HELD', message: 'the lock is not held' } });
+  });
+  await dialog.getByRole('button', { name: 'Break lock' }).click();
+  await page.getByText('The holder had already lost the lock.').waitFor();
   await page.goBack();
 
   await queueFor(bob, 'shop/order');

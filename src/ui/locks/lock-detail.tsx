@@ -10,6 +10,7 @@ import type {
   LossDocument,
   WaiterDocument,
 } from '../../documents/lock-json.ts';
+import type { ApiError } from '../shared/api.ts';
 import { Confirm } from '../shared/confirm.tsx';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Live, Notice, Page, Properties, Table, UserText } from '../shared/page.tsx';
@@ -28,9 +29,9 @@ export function LockDetail({ lockKey }: { readonly lockKey: string }): VNode {
   const polled = useDocument<LockStateDocument>(withQuery('locks', { key: lockKey }), POLL_MS);
   // The dialog has its own copy of the holder, so that an update neither closes it nor changes what it breaks.
   const [target, setTarget] = useState<BreakTarget | null>(null);
-  const [outcome, setOutcome] = useState<string | null>(null);
-  const onDone = (text: string): void => {
-    setOutcome(text);
+  const [outcome, setOutcome] = useState<BreakOutcome | null>(null);
+  const onDone = (result: BreakOutcome): void => {
+    setOutcome(result);
     polled.refresh();
   };
   return (
@@ -38,7 +39,7 @@ export function LockDetail({ lockKey }: { readonly lockKey: string }): VNode {
       <p class="lock-key">
         <UserText text={lockKey} />
       </p>
-      {outcome !== null && <Notice tone="ok">{outcome}</Notice>}
+      {outcome !== null && <Notice tone="ok">{describeBreak(outcome, polled.data?.losses ?? [])}</Notice>}
       <Live polled={polled}>
         {(state) => (
           <>
@@ -216,11 +217,21 @@ interface BreakTarget {
   readonly mayHaveMore: boolean;
 }
 
+interface BreakOutcome {
+  readonly token: string;
+  /** False if no client held the lock with that token any more. */
+  readonly isBroken: boolean;
+}
+
+function describeBreak({ token, isBroken }: BreakOutcome, losses: readonly LossDocument[]): string {
+  if (isBroken) return `The lock with token ${token} was broken.`;
+  return `The holder had already ${losses.some((loss) => loss.token === token) ? 'lost' : 'released'} the lock.`;
+}
+
 interface BreakDialogProps {
   readonly lockKey: string;
   readonly target: BreakTarget;
-  /** Receives a sentence about the outcome. */
-  onDone(outcome: string): void;
+  onDone(outcome: BreakOutcome): void;
   onClose(): void;
 }
 
@@ -236,10 +247,11 @@ function BreakDialog({ lockKey, target, onDone, onClose }: BreakDialogProps): VN
   const { token, name, abandonedForMs } = holder;
   const onConfirm = async (): Promise<void> => {
     const path = withQuery('locks', { key: lockKey, token });
-    const { broken } = await api.json<BrokenLockDocument>(path, { method: 'DELETE' });
-    onDone(
-      broken.length > 0 ? `The lock with token ${token} was broken.` : 'The holder had already released the lock.',
+    const isBroken = await api.json<BrokenLockDocument>(path, { method: 'DELETE' }).then(
+      ({ broken }) => broken.length > 0,
+      (error: ApiError) => (['KV_NOT_HELD', 'KV_NOT_FOUND'].includes(error.code) ? false : Promise.reject(error)),
     );
+    onDone({ token, isBroken });
   };
   return (
     <Confirm title="Break this lock?" action="Break lock" onConfirm={onConfirm} onClose={onClose}>

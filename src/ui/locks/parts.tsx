@@ -5,6 +5,7 @@ import { useRef } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import type { HolderDocument, ListedKey, LockDocument, LockKind, MissingDocument } from '../../documents/lock-json.ts';
 import type { UserDocument } from '../../documents/status-json.ts';
+import { shortenKey } from '../keys/key-text.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { escapeText } from '../shared/escape.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
@@ -24,17 +25,19 @@ export function lockHref(lock: ListedKey): string | undefined {
   return lock.isKeyTruncated ? undefined : linkTo('locks/show', { key: keyOf(lock) });
 }
 
+/** Shows a lock's key on as many lines as it needs, because keys often differ only at the end. */
 export function LockLink({ lock }: { readonly lock: ListedKey }): VNode {
   const href = lockHref(lock);
-  if (href !== undefined)
-    return (
-      <a href={href}>
-        <Clipped text={keyOf(lock)} />
-      </a>
-    );
+  const key = href === undefined ? `${keyOf(lock)}…` : keyOf(lock);
+  const name = (
+    <span class="lock-name" title={escapeText(key)}>
+      <UserText text={shortenKey(key)} />
+    </span>
+  );
+  if (href !== undefined) return <a href={href}>{name}</a>;
   return (
     <>
-      <Clipped text={`${keyOf(lock)}…`} />
+      {name}
       <div class="hint lock-too-long">
         This key is too long to open here ({formatCount(lock.keyBytes)} bytes). Use <code>keyval locks show KEY</code>{' '}
         or <code>keyval locks break KEY</code>.
