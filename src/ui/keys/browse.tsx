@@ -12,7 +12,7 @@ import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
-import { DeletedKey } from './history.tsx';
+import { DeletedKeys } from './deleted.tsx';
 import { type Cursor, cursorOf, type KeyPage, loadPage, type Row } from './key-pages.ts';
 import { fitsInUrl, folderOf, shortenKey } from './key-text.ts';
 import {
@@ -33,6 +33,7 @@ const RELOAD_MS_PER_FOLDER = 200;
 const LAYOUTS = [
   ['folders', 'Folders'],
   ['flat', 'Flat list'],
+  ['deleted', 'Deleted'],
   ['usage', 'Usage'],
 ] as const;
 
@@ -136,6 +137,7 @@ function Results({ prefix, layout, cursor }: ResultsProps): VNode {
   if (!may(user, 'read', prefix))
     return <Notice tone="info">You do not have the permission to read {prefix === '' ? 'any' : 'these'} keys.</Notice>;
   if (layout === 'usage') return <Usage prefix={prefix} />;
+  if (layout === 'deleted') return <DeletedKeys prefix={prefix} cursor={cursor} />;
   return <LivePage prefix={prefix} layout={layout} cursor={cursor} />;
 }
 
@@ -162,11 +164,13 @@ function LivePage({ prefix, layout, cursor }: ResultsProps): VNode {
     <Live polled={polled}>
       {({ rows, previous, next }) => (
         <>
-          {!previous && prefix !== folderOf(prefix) && rows[0]?.name !== prefix && <DeletedKey name={prefix} />}
           {rows.length > 0 ? (
             <Rows rows={rows} prefix={prefix} layout={layout} />
           ) : (
-            <Empty>{previous || next ? 'The keys of this page have been deleted.' : nothing}</Empty>
+            <Empty>
+              {previous || next ? 'The keys of this page have been deleted.' : nothing}{' '}
+              <a href={linkToPrefix(prefix, 'deleted')}>Show deleted keys</a>
+            </Empty>
           )}
           {(previous || next) && (
             <nav class="actions key-paging" aria-label="Pages">

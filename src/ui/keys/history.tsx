@@ -1,29 +1,38 @@
 /** The history of a key: its previous versions, their differences, and the button that restores one. */
-import type { VNode } from 'preact';
+import { h, type VNode } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { recordPrefixOf } from '../../base/history-keys.ts';
 import type { HistoryDocument, KeyVersion } from '../../documents/key-json.ts';
-import type { ApiError } from '../shared/api.ts';
+import { ApiError } from '../shared/api.ts';
 import { decodeUtf8, textToBytes } from '../shared/bytes.ts';
-import { Confirm } from '../shared/confirm.tsx';
 import { formatBytes, formatDate } from '../shared/format.ts';
 import { Card, ErrorNotice, Live, Notice, UserText } from '../shared/page.tsx';
 import { type Polled, toApiError, usePoll } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { may, useSession } from '../shared/session.ts';
-import { downloadKey, isConflict, readVersion, rollBackKey, type StoredKey } from './key-requests.ts';
+import { ConfirmChange } from './confirm-change.tsx';
+import { downloadKey, readVersion, rollBackKey, type StoredKey } from './key-requests.ts';
 import { shortenKey } from './key-text.ts';
-import { linkToKey, WriteError } from './parts.tsx';
+import { WriteError } from './parts.tsx';
 import { defaultFormat, Value } from './value.tsx';
 import { compareTexts, type Difference } from './value-diff.ts';
 
-const NO_HISTORY: HistoryDocument = { recording: false, versions: [] };
 const LINE_STYLES = {
   '-': ['del', 'danger'],
   '+': ['ins', 'ok'],
   '@': ['span', 'neutral'],
   ' ': ['span', ''],
 } as const;
+const PART_TAGS = { same: 'span', changed: 'mark', omitted: 'i' } as const;
+/** Why a version was not restored, by error code. */
+const FAILURES: Readonly<Record<string, readonly [reason: string, advice: string]>> = {
+  KV_CONFLICT: ['the key has changed', 'Check its current value, and restore the version again if you still want to.'],
+  KV_NOT_FOUND: ['the history no longer has it', 'It has expired, or was purged or replaced by a newer version.'],
+  KV_OUT_OF_MEMORY: [
+    'the quota or the node is full',
+    'Raise the limit and try again, or download the version. A purge of the history would delete it.',
+  ],
+};
 
 /** A key without a history is only checked for a new policy, and a saved value never changes. */
 const historyReloadMs = ({ recording, versions }: HistoryDocument): number =>
@@ -36,22 +45,12 @@ export function useHistory(key: string, current: StoredKey | null | undefined): 
   const polled = usePoll(key, historyReloadMs, async (signal) =>
     recordPrefixOf(textToBytes(key))
       ? api.json<HistoryDocument>(withQuery('history', { key }), { signal })
-      : NO_HISTORY,
+      : { recording: false, versions: [] },
   );
   useEffect(() => {
     if (polled.data?.recording) polled.refresh();
   }, [current?.revision]);
   return polled;
-}
-
-/** Links to the page of a key that no listing shows, if the key has a history. */
-export function DeletedKey({ name }: { readonly name: string }): VNode | null {
-  if (!useHistory(name, null).data?.versions[0]) return null;
-  return (
-    <Notice tone="info">
-      The key <UserText text={shortenKey(name)} /> no longer exists. <a href={linkToKey(name)}>Open its history</a>
-    </Notice>
-  );
 }
 
 interface KeyProps {
@@ -64,19 +63,38 @@ interface HistoryProps extends KeyProps {
   onChanged(): void;
 }
 
-/** Renders nothing unless the key has previous versions. */
+/** Renders nothing unless the key has previous versions, or there is an error or a result to show. */
 export function History({ name, current, history, onChanged }: HistoryProps): VNode | null {
-  /** The result of the last action. It outlives its version, which a restore can push out of a full history. */
-  const [last, setLast] = useState<{ readonly id: string; readonly outcome: Result } | null>(null);
+  const { api } = useSession();
+  // The confirmation and the result of a restore outlive their version, which can leave the history at any time.
+  const [restoring, setRestoring] = useState<Restoring | null>(null);
+  const [last, setLast] = useState<{ readonly id: string; readonly result: Result } | null>(null);
+  const revision = current?.revision ?? '0';
+  const isOutdated = (result: Result): boolean => !(result instanceof ApiError) && result.revision !== revision;
+  useEffect(() => setLast((old) => (old && isOutdated(old.result) ? null : old)), [revision]);
+  const shown = last && !isOutdated(last.result) ? last : null;
   const versions = history.data?.versions ?? [];
-  if (versions.length === 0) return null;
-  const onOutcome = (id: string, outcome: Result): void => {
-    setLast({ id, outcome });
+  if (versions.length === 0 && !history.error && !restoring && !shown) return null;
+
+  const onRestore = (version: KeyVersion): void => {
+    setLast(null);
+    setRestoring({ version, replaced: current });
+  };
+  const restore = async ({ version, replaced }: Restoring): Promise<void> => {
+    const restored = rollBackKey(api, name, version.revision, replaced?.revision ?? null);
+    setLast({ id: idOf(version), result: await restored.then((revision) => ({ revision }), toApiError) });
     onChanged();
     history.refresh();
   };
+  const outcome = shown && <Outcome name={name} result={shown.result} />;
   return (
     <Card title="History">
+      {versions[0] && !history.data?.recording && (
+        <Notice tone="warning">
+          <strong>Recording has stopped.</strong> Changes of this key are no longer saved. These versions remain until
+          they expire.
+        </Notice>
+      )}
       <Live polled={history}>
         {() => (
           <div>
@@ -85,14 +103,28 @@ export function History({ name, current, history, onChanged }: HistoryProps): VN
                 key={idOf(version)}
                 {...{ name, current, version }}
                 newer={versions.slice(0, index).filter(({ bytes }) => bytes !== undefined)}
-                outcome={last?.id === idOf(version) ? last.outcome : null}
-                onOutcome={(outcome) => onOutcome(idOf(version), outcome)}
+                outcome={shown?.id === idOf(version) ? outcome : null}
+                onRestore={() => onRestore(version)}
               />
             ))}
           </div>
         )}
       </Live>
-      {last && !versions.map(idOf).includes(last.id) && <Outcome name={name} outcome={last.outcome} />}
+      {shown && !versions.map(idOf).includes(shown.id) && outcome}
+      {restoring && (
+        <ConfirmChange
+          {...{ name, history }}
+          replaced={restoring.replaced}
+          title="Restore this version?"
+          action={restoring.version.revision === '0' ? 'Delete key' : 'Restore version'}
+          onConfirm={() => restore(restoring)}
+          onClose={() => setRestoring(null)}
+        >
+          <p>
+            <UserText text={shortenKey(name)} /> {describeRestore(restoring)}
+          </p>
+        </ConfirmChange>
+      )}
     </Card>
   );
 }
@@ -102,24 +134,37 @@ function idOf({ revision, replacedAtMs }: KeyVersion): string {
   return `${revision} ${replacedAtMs}`;
 }
 
-type Result = ApiError | 'restored' | null;
+/** The error of a restore, or the key's new revision. */
+type Result = ApiError | { readonly revision: string };
+
+interface Restoring {
+  readonly version: KeyVersion;
+  /** The state of the key when the user opened the confirmation. Live updates do not change it. */
+  readonly replaced: StoredKey | null;
+}
+
+function describeRestore({ version: { revision }, replaced }: Restoring): string {
+  const effect = revision === '0' ? 'be deleted' : `get the value of revision ${revision}, without a TTL,`;
+  return `will ${effect} if it still ${replaced === null ? 'does not exist' : `has revision ${replaced.revision}`}.`;
+}
 
 interface VersionProps extends KeyProps {
   readonly version: KeyVersion;
   /** The later versions that have a value. */
   readonly newer: readonly KeyVersion[];
-  readonly outcome: Result;
-  onOutcome(outcome: Result): void;
+  readonly outcome: VNode | null;
+  onRestore(): void;
 }
 
 function Version(props: VersionProps): VNode {
-  const { revision, replacedAtMs, bytes } = props.version;
+  const { revision, replacedAtMs, bytes, hadTtl } = props.version;
   const [isOpen, setOpen] = useState(false);
+  const unsaved = hadTtl ? 'Had a TTL, not saved' : 'Absent';
   return (
     <details class="key-version" onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
         Until {formatDate(replacedAtMs)}{' '}
-        <span class="hint">{bytes === undefined ? 'Absent' : `${formatBytes(bytes)}, revision ${revision}`}</span>
+        <span class="hint">{bytes === undefined ? unsaved : `${formatBytes(bytes)}, revision ${revision}`}</span>
       </summary>
       {isOpen && <OpenVersion {...props} />}
     </details>
@@ -134,22 +179,18 @@ function useVersion(name: string, version: KeyVersion | undefined): Polled<Store
   );
 }
 
-function OpenVersion({ name, current, version, newer, outcome, onOutcome }: VersionProps): VNode {
+function OpenVersion({ name, current, version, newer, outcome, onRestore }: VersionProps): VNode {
   const { api, user } = useSession();
   /** The revision to compare with, or else `current` or `none`. */
   const [choice, setChoice] = useState(current === null ? 'none' : 'current');
-  /** The state of the key when the user opened the confirmation. Live updates do not change it. */
-  const [replacing, setReplacing] = useState<StoredKey | null>();
+  const [downloadError, setDownloadError] = useState<ApiError | null>(null);
   const other = newer.find(({ revision }) => revision === choice);
   const [saved, savedOther] = [useVersion(name, version), useVersion(name, other)];
   const hasValue = version.bytes !== undefined;
-  const onFailure = (failure: unknown): void => onOutcome(toApiError(failure));
-  const restore = (seen: StoredKey | null): Promise<void> =>
-    rollBackKey(api, name, version.revision, seen?.revision ?? null).then(() => onOutcome('restored'), onFailure);
-  const onRestore = (): void => {
-    onOutcome(null);
-    setReplacing(current);
-  };
+  const onDownload = (): Promise<void> =>
+    downloadKey(api, name, version.revision)
+      .then(() => null, toApiError)
+      .then(setDownloadError);
   return (
     <div class="stack">
       <div class="heading">
@@ -159,59 +200,48 @@ function OpenVersion({ name, current, version, newer, outcome, onOutcome }: Vers
             <select value={choice} onChange={(event) => setChoice(event.currentTarget.value)}>
               <option value="none">Nothing (show this value)</option>
               <option value="current">The current value</option>
-              {newer.map(({ revision }) => (
+              {newer.map(({ revision, replacedAtMs }) => (
                 <option key={revision} value={revision}>
-                  Revision {revision}
+                  Until {formatDate(replacedAtMs)} (revision {revision})
                 </option>
               ))}
             </select>
           </label>
+        ) : version.hadTtl ? (
+          <p>The key had a TTL or was ephemeral, so its value was not saved and cannot be restored.</p>
         ) : (
-          <p>The key did not exist, or it had a TTL or was ephemeral.</p>
+          <p>The key did not exist. In a version that keyval 0.5.0 saved, it may instead have had a TTL.</p>
         )}
         <div class="actions">
           {hasValue && (
-            <button type="button" onClick={() => downloadKey(api, name, version.revision).catch(onFailure)}>
+            <button type="button" onClick={onDownload}>
               Download this version
             </button>
           )}
-          {may(user, 'write', name) && (hasValue || current !== null) && (
+          {may(user, 'write', name) && (hasValue || (current !== null && !version.hadTtl)) && (
             <button type="button" class="danger" onClick={onRestore}>
               Restore
             </button>
           )}
         </div>
       </div>
-      <Outcome name={name} outcome={outcome} />
-      <ErrorNotice error={savedOther.error} />
+      {outcome}
+      <ErrorNotice error={downloadError ?? savedOther.error} />
       <Live polled={saved}>
         {(before) => before && <Comparison before={before} after={choice === 'current' ? current : savedOther.data} />}
       </Live>
-      {replacing !== undefined && (
-        <Confirm
-          title="Restore this version?"
-          action={hasValue ? 'Restore version' : 'Delete key'}
-          onConfirm={() => restore(replacing)}
-          onClose={() => setReplacing(undefined)}
-        >
-          <p>
-            <UserText text={shortenKey(name)} /> will{' '}
-            {hasValue ? `get the value of revision ${version.revision}, without a TTL,` : 'be deleted'} if it still{' '}
-            {replacing === null ? 'does not exist' : `has revision ${replacing.revision}`}.
-          </p>
-        </Confirm>
-      )}
     </div>
   );
 }
 
-function Outcome({ name, outcome }: { readonly name: string; readonly outcome: Result }): VNode {
-  if (outcome === 'restored') return <Notice tone="ok">The version was restored.</Notice>;
-  if (!isConflict(outcome)) return <WriteError name={name} error={outcome} />;
+function Outcome({ name, result }: { readonly name: string; readonly result: Result }): VNode {
+  if (!(result instanceof ApiError))
+    return <Notice tone="ok">{result.revision === '0' ? 'The key was deleted.' : 'The version was restored.'}</Notice>;
+  const [reason, advice] = FAILURES[result.code] ?? [];
+  if (reason === undefined) return <WriteError name={name} error={result} />;
   return (
     <Notice tone="danger">
-      <strong>The version was not restored, because the key has changed.</strong> Check its current value, and restore
-      the version again if you still want to.
+      <strong>The version was not restored, because {reason}.</strong> {advice}
     </Notice>
   );
 }
@@ -238,9 +268,13 @@ function Comparison({ before, after }: { before: StoredKey; after: StoredKey | n
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to focus a region to scroll it */}
       <section class="key-value key-diff" aria-label={`Changes since revision ${before.revision}`} tabIndex={0}>
         <pre>
-          {found.lines.map((line, index) => {
-            const [Tag, tone] = LINE_STYLES[line[0] as keyof typeof LINE_STYLES];
-            return <Tag key={index} class={tone}>{`${line[0]} ${line.slice(1)}`}</Tag>;
+          {found.lines.map(({ sign, parts }, index) => {
+            const [Tag, tone] = LINE_STYLES[sign];
+            return (
+              <Tag key={index} class={tone}>
+                {sign} {parts.map(({ kind, text }) => h(PART_TAGS[kind], null, text))}
+              </Tag>
+            );
           })}
         </pre>
       </section>

@@ -4,12 +4,12 @@ import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { LockStateDocument } from '../../documents/lock-json.ts';
 import type { ApiError } from '../shared/api.ts';
-import { Confirm } from '../shared/confirm.tsx';
 import { Card, Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { toApiError, useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
+import { ConfirmChange } from './confirm-change.tsx';
 import { isEditable, useEditSlot } from './edit.tsx';
 import { History, useHistory } from './history.tsx';
 import { deleteKey, downloadKey, isConflict, type StoredKey } from './key-requests.ts';
@@ -30,13 +30,12 @@ interface KeyPageProps {
 export function KeyPage({ name, format }: KeyPageProps): VNode {
   const { api, user } = useSession();
   const polled = useStoredKey(name);
-  /** The revision that the open confirmation is about. Live updates do not change it. */
-  const [deleting, setDeleting] = useState<string | null>(null);
+  /** The state of the key that the open confirmation is about. Live updates do not change it. */
+  const [deleting, setDeleting] = useState<StoredKey | null>(null);
   const [isDownloading, setDownloading] = useState(false);
   const [error, setError] = useState<ApiError | null>(null);
   const { data } = polled;
   const history = useHistory(name, data);
-  const isRestorable = history.data?.recording && data?.ttlMs === undefined;
   const mayWrite = may(user, 'write', name);
   const listedRights = { ...user, truncated: false };
   const maySeeLock = may(listedRights, 'lock', name) || may(listedRights, 'admin', name);
@@ -50,11 +49,11 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
       .catch((failure) => setError(toApiError(failure)))
       .finally(() => setDownloading(false));
   };
-  const onDelete = async (revision: string): Promise<void> => {
+  const onDelete = async ({ revision, ttlMs }: StoredKey): Promise<void> => {
     setError(null);
     try {
       await deleteKey(api, name, revision);
-      if (isRestorable) polled.refresh();
+      if (history.data?.recording && ttlMs === undefined) polled.refresh();
       else navigate(linkToPrefix(folderOf(name)), { replace: true });
     } catch (failure) {
       setError(toApiError(failure));
@@ -72,7 +71,7 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
         </a>
       )}
       {mayWrite && (
-        <button type="button" class="danger" onClick={() => setDeleting(data.revision)}>
+        <button type="button" class="danger" onClick={() => setDeleting(data)}>
           Delete
         </button>
       )}
@@ -113,17 +112,18 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
       </Live>
       {data !== undefined && <History name={name} history={history} current={data} onChanged={polled.refresh} />}
       {deleting !== null && (
-        <Confirm
+        <ConfirmChange
+          {...{ name, history }}
+          replaced={deleting}
           title="Delete this key?"
           action="Delete key"
           onConfirm={() => onDelete(deleting)}
           onClose={() => setDeleting(null)}
         >
           <p>
-            <UserText text={shortenKey(name)} /> will be deleted if it still has revision {deleting}.{' '}
-            {isRestorable ? 'You can restore it from its history.' : 'This cannot be undone.'}
+            <UserText text={shortenKey(name)} /> will be deleted if it still has revision {deleting.revision}.
           </p>
-        </Confirm>
+        </ConfirmChange>
       )}
     </Page>
   );

@@ -1,5 +1,5 @@
 /** Loads one page of the key browser, and the cursors of the pages before and after it. */
-import type { FolderRow, KeyDetails } from '../../documents/key-json.ts';
+import type { FolderRow, KeyDetails, KeyJson } from '../../documents/key-json.ts';
 import type { Api } from '../shared/api.ts';
 import { bytesToText, keyOf, textToBytes } from '../shared/bytes.ts';
 import { parseQuery, withQuery } from '../shared/query.ts';
@@ -44,13 +44,33 @@ export async function loadPage(api: Api, listing: Listing, cursor: Cursor, signa
   const query = { prefix, delimiters: !flat && DELIMITERS, details: true, limit: PAGE_ROWS, ...cursor };
   const response = await api.request(withQuery('kv', query), { signal });
   const rows = ((await response.json()) as (KeyDetails | FolderRow)[]).map(toRow);
-  const link = /^<(.*)>/.exec(response.headers.get('Link') ?? '')?.[1];
-  const onward = link === undefined ? null : cursorOf(parseQuery(link).query);
+  const onward = nextCursorOf(response);
   const back = rows[0] === undefined ? {} : { ...cursorAt(rows[0].name), reverse: !cursor.reverse };
   if (!cursor.reverse) return { rows, previous: cursor.after === undefined ? null : back, next: onward };
   // Paging backwards has reached the start, where this page may be incomplete.
   if (onward === null) return loadPage(api, listing, {}, signal);
   return { rows: rows.reverse(), previous: onward, next: back };
+}
+
+export interface DeletedPage {
+  readonly rows: KeyJson<'DeletedKeys'>;
+  readonly next: Cursor | null;
+}
+
+/** The node examines a limited number of versions for each request, so one page can take several. */
+export async function loadDeleted(api: Api, prefix: string, cursor: Cursor, signal: AbortSignal): Promise<DeletedPage> {
+  let page: DeletedPage = { rows: [], next: cursor };
+  while (page.next !== null && page.rows.length < PAGE_ROWS) {
+    const query = { prefix, after: page.next.after, limit: PAGE_ROWS - page.rows.length };
+    const response = await api.request(withQuery('deleted-keys', query), { signal });
+    page = { rows: page.rows.concat((await response.json()) as DeletedPage['rows']), next: nextCursorOf(response) };
+  }
+  return page;
+}
+
+function nextCursorOf({ headers }: Response): Cursor | null {
+  const link = /^<(.*)>/.exec(headers.get('Link') ?? '')?.[1];
+  return link === undefined ? null : cursorOf(parseQuery(link).query);
 }
 
 function toRow(row: KeyDetails | FolderRow): Row {

@@ -1,6 +1,6 @@
 /** Reads, writes and deletes single keys. Every change is conditional on the revision that the user has seen. */
 import { type CollectionPreview, previewCollection } from '../../base/packed-preview.ts';
-import type { KeyDetails, KeyVersion } from '../../documents/key-json.ts';
+import type { KeyDetails, KeyJson, KeyVersion } from '../../documents/key-json.ts';
 import { type Api, ApiError } from '../shared/api.ts';
 import { decodeBase64, textToBytes } from '../shared/bytes.ts';
 import { withQuery } from '../shared/query.ts';
@@ -96,11 +96,13 @@ export async function readVersion(
 }
 
 /**
- * Restores the version `to` if the key has `revision` or, if that is null, does not exist.
- * @throws ApiError KV_CONFLICT otherwise.
+ * Restores the version `to` if the key has `revision` or, if that is null, does not exist. Returns the new revision, which
+ * is 0 if the key is now absent.
+ * @throws ApiError KV_CONFLICT otherwise, or KV_NOT_FOUND if the history no longer has the version.
  */
-export async function rollBackKey(api: Api, key: string, to: string, revision: string | null): Promise<void> {
-  await api.json(withQuery('rollback', { key, to }), { method: 'POST', headers: conditionOn(revision) });
+export async function rollBackKey(api: Api, key: string, to: string, revision: string | null): Promise<string> {
+  const options = { method: 'POST', headers: conditionOn(revision) } as const;
+  return (await api.json<KeyJson<'RolledBack'>>(withQuery('rollback', { key, to }), options)).revision;
 }
 
 /** Saves the current value, or the saved one with `revision`, as a file. A plain link would send no credentials. */

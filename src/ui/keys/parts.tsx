@@ -14,10 +14,10 @@ export function linkToKey(key: string): string {
   return linkTo('keys/key', { key });
 }
 
-export type Layout = 'folders' | 'flat' | 'usage';
+export type Layout = 'folders' | 'flat' | 'deleted' | 'usage';
 
 export function linkToPrefix(prefix: string, layout: Layout = 'folders'): string {
-  return linkTo('keys', { prefix: prefix || undefined, flat: layout === 'flat', usage: layout === 'usage' });
+  return linkTo('keys', { prefix: prefix || undefined, [layout]: layout !== 'folders' });
 }
 
 export function formatTtl(ttlMs: number | undefined): string {

@@ -5,10 +5,12 @@ import type { ApiError } from './api.ts';
 import { ErrorNotice } from './page.tsx';
 import { toApiError } from './poll.ts';
 
-interface ConfirmProps {
+export interface ConfirmProps {
   readonly title: string;
   /** The label of the button that confirms. */
   readonly action: string;
+  /** True while the dialog cannot yet state the consequences, which disables that button. */
+  readonly isLoading?: boolean;
   readonly children: ComponentChildren;
   /** Performs the action. The dialog closes if it resolves, and stays open with the error if it rejects. */
   onConfirm(): Promise<unknown>;
@@ -16,7 +18,7 @@ interface ConfirmProps {
 }
 
 /** The dialog is open while it is rendered. Cancel has the initial focus, and Escape closes the dialog. */
-export function Confirm({ title, action, children, onConfirm, onClose }: ConfirmProps): VNode {
+export function Confirm({ title, action, isLoading = false, children, onConfirm, onClose }: ConfirmProps): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const titleId = useId();
   const [isRunning, setRunning] = useState(false);
@@ -29,7 +31,7 @@ export function Confirm({ title, action, children, onConfirm, onClose }: Confirm
 
   const close = (): void => dialog.current?.close();
   const confirm = (): void => {
-    if (isRunning) return;
+    if (isRunning || isLoading) return;
     setRunning(true);
     onConfirm()
       .then(close, (failure) => setError(toApiError(failure)))
@@ -44,7 +46,7 @@ export function Confirm({ title, action, children, onConfirm, onClose }: Confirm
         <button type="button" onClick={close}>
           Cancel
         </button>
-        <button type="button" class="danger" aria-disabled={isRunning} onClick={confirm}>
+        <button type="button" class="danger" aria-disabled={isRunning || isLoading} onClick={confirm}>
           {action}
         </button>
       </div>
