@@ -11,11 +11,13 @@ export const WAIT_MS = 45_000;
 export interface PageOptions extends BrowserContextOptions {
   /** Matches the failed requests that the test provokes. Chromium logs each of them, even if the page handles it. */
   readonly failedRequests?: RegExp;
+  /** The URLs of further nodes that the test opens. */
+  readonly origins?: readonly string[];
 }
 
 /** Opens `url` in a new browser, which is closed at the end of the test. */
 export async function openPage(t: ExecutionContext, url: string, options: PageOptions = {}): Promise<Page> {
-  const { failedRequests, ...contextOptions } = options;
+  const { failedRequests, origins = [], ...contextOptions } = options;
   t.timeout(4 * WAIT_MS);
   const browser = await chromium.launch({ executablePath: chromiumProgram() as string, args: ['--disable-gpu'] });
   const problems: string[] = [];
@@ -33,7 +35,9 @@ export async function openPage(t: ExecutionContext, url: string, options: PageOp
     if (message.type() === 'error' && !isExpected) problems.push(`${text} (${message.location().url})`);
   });
   page.on('request', (request) => {
-    if (new URL(request.url()).origin !== new URL(url).origin) problems.push(`a request to ${request.url()}`);
+    const { origin } = new URL(request.url());
+    if (![url, ...origins].some((own) => new URL(own).origin === origin))
+      problems.push(`a request to ${request.url()}`);
   });
   await page.goto(url);
   return page;
