@@ -146,6 +146,7 @@ const headersOf: Readonly<Record<string, readonly string[]>> = {
   Stored: ['ETag', 'Location'],
   RolledBack: ['ETag'],
   Listing: ['Link', 'X-Age-Ms'],
+  DeletedKeys: ['Link'],
   Error: ['ETag', 'X-Age-Ms', 'Retry-After', 'Allow'],
 };
 
