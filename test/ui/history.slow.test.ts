@@ -248,7 +248,7 @@ async function showFailedHistory({ page }: Scene): Promise<void> {
   const failure = { status: 503, json: { code: 'KV_OVERLOADED', message: 'the node is busy' } };
   await page.route(/\/history\?/, (route) => route.fulfill(failure));
   await openKey(page, 'shop/flags');
-  await alerted(page, 'The node is busy.');
+  await alerted(page, 'the node is busy');
   await button(page, 'Delete').click();
   await dialogSays(page, 'The history could not be read');
   await page.unrouteAll();

@@ -25,7 +25,7 @@ needs('chromium')(
     await page.getByLabel('User name').fill('ops');
     await page.getByLabel('Password or secret').fill('wrong');
     await page.getByRole('button', { name: 'Log in' }).click();
-    t.regex(await page.getByRole('alert').innerText(), /^The user name or the password is wrong\./);
+    t.regex(await page.getByRole('alert').innerText(), /^Error: the user name or the password is wrong/);
     t.is(await page.getByText('not encrypted').count(), 0);
     t.deepEqual(await accessibilityProblems(page), []);
 

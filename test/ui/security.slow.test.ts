@@ -70,7 +70,7 @@ test('a user whose password is changed, or who is removed, returns to the login 
     await logIn(page, name, PASSWORD);
     setUsers(...entries);
     await page.getByRole('heading', { name: 'Log in' }).waitFor();
-    t.regex(await page.getByRole('alert').innerText(), /^Your login has ended/);
+    t.regex(await page.getByRole('alert').innerText(), /^Error: your login has ended/);
     t.is(await page.getByRole('navigation', { name: 'Views' }).count(), 0);
   }
 });

@@ -1,4 +1,4 @@
-/** Formats numbers, sizes, times and messages for the dashboard. */
+/** Formats numbers, sizes and times for the dashboard. */
 import { bytesText } from '../../base/quantities.ts';
 
 const TIME_UNITS = [
@@ -19,11 +19,6 @@ export function formatCount(count: number): string {
 /** @example counted(1200, 'lock') === '1,200 locks' */
 export function counted(count: number, noun: string): string {
   return `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
-}
-
-/** Turns an error message into a sentence. A first word that looks like an identifier retains its spelling. */
-export function formatSentence(message: string): string {
-  return message.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/(?<![.?!])$/, '.');
 }
 
 /** @example formatBytes(1536) === '1.5 KiB' */

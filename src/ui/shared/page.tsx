@@ -4,7 +4,7 @@ import { useEffect } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import type { ApiError } from './api.ts';
 import { escapeText } from './escape.ts';
-import { formatSentence, formatTime } from './format.ts';
+import { formatTime } from './format.ts';
 import type { Polled } from './poll.ts';
 
 export type Tone = 'neutral' | 'info' | 'ok' | 'warning' | 'danger';
@@ -65,7 +65,7 @@ export function ErrorNotice({ error }: { readonly error: ApiError | null }): VNo
   if (error === null) return null;
   return (
     <Notice tone="danger">
-      {formatSentence(printable(error.message))} <code class="hint">{error.code}</code>
+      <strong>Error:</strong> {printable(error.message)} <code class="hint">({error.code})</code>
     </Notice>
   );
 }

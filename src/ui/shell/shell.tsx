@@ -7,7 +7,6 @@ import { ClusterView } from '../cluster/cluster-view.tsx';
 import { KeysView } from '../keys/keys-view.tsx';
 import { LocksView } from '../locks/locks-view.tsx';
 import { SchedulesView } from '../schedules/schedules-view.tsx';
-import { formatSentence } from '../shared/format.ts';
 import { Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { linkTo, type Route, useRoute } from '../shared/route.ts';
 import { SessionContext } from '../shared/session.ts';
@@ -66,7 +65,7 @@ function LoggedOut({ whoami, error, logIn }: LoginState): VNode {
               <Login error={error} onLogIn={logIn} />
             ) : (
               <Page title="No access">
-                <Notice tone="warning">{formatSentence(printable(reason))}</Notice>
+                <Notice tone="warning">{printable(reason)}</Notice>
               </Page>
             )
           }

@@ -1,6 +1,6 @@
 /** The dashboard's formats for counts, sizes and durations. */
 import test from 'ava';
-import { counted, formatBytes, formatDuration, formatSentence } from '../../../src/ui/shared/format.ts';
+import { counted, formatBytes, formatDuration } from '../../../src/ui/shared/format.ts';
 import fc from '../../helpers/fast-check.ts';
 
 const UNITS: Readonly<Record<string, number>> = {
@@ -36,10 +36,4 @@ test('a formatted duration is rounded down by less than 10 %', async (t) => {
       return shown <= ms && shown >= 0.9 * ms;
     }),
   );
-});
-
-test('an error message becomes a sentence, and an identifier at its start is unchanged', (t) => {
-  t.is(formatSentence('the password is wrong'), 'The password is wrong.');
-  t.is(formatSentence('ttlMs must be positive'), 'ttlMs must be positive.');
-  t.is(formatSentence('Is it running?'), 'Is it running?');
 });
