@@ -162,7 +162,7 @@ const statusDescriptions: Readonly<Record<string, string>> = {
   409: 'The key exists or does not hold an integer, the lock is busy or not held, or the schedule cannot accept the run.',
   412: 'A precondition or check failed, the fencing token is no longer valid, or the key is ephemeral.',
   413: 'The body is too large.',
-  429: 'The node is overloaded. The request had no effect.',
+  429: 'The node is overloaded, or a memory limit or quota has been reached. The request had no effect.',
   503: 'The service is currently unavailable. The request had no effect.',
   504: 'The request may or may not have taken effect.',
 };

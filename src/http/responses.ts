@@ -19,6 +19,8 @@ const STATUSES: Partial<Record<Code, number>> = {
   KV_FENCED: 412,
   KV_TOO_LARGE: 413,
   KV_OVERLOADED: 429,
+  // A proxy would count a 503 as a failure of the node, although any other node gives the same reply.
+  KV_OUT_OF_MEMORY: 429,
 };
 
 /**

@@ -146,7 +146,7 @@ test('a full quota raises its own alerts for any client, and none about the memo
       await t.throwsAsync(kv.put('shop/native', value), { code: 'KV_OUT_OF_MEMORY' });
       t.regex(String(await redis.call('SET', 'shop/redis', value).catch(String)), /OOM .*quota/);
       const response = await fetch(`http://${address}/kv/shop/http`, { method: 'PUT', body: value });
-      t.regex(`${response.status} ${await response.text()}`, /^503 .*quota/);
+      t.regex(`${response.status} ${await response.text()}`, /^429 .*quota/);
       await setTimeout(100);
     }
   })();

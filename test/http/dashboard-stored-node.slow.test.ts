@@ -61,7 +61,7 @@ test("the dashboard's HTTP routes work over TLS on a node that has restarted fro
   t.false(full.warnings.some(({ code, message }) => code === 'writes-rejected' && message.includes('--max-memory')));
   t.regex(`${full.warnings.find(({ code }) => code === 'memory-full')?.action}`, /^Delete keys/);
   const rejected = await ask('PUT /kv/large', Buffer.alloc(2 * MIB));
-  t.like(rejected, { status: 503, json: { code: 'KV_OUT_OF_MEMORY', outcome: 'not-done' } });
+  t.like(rejected, { status: 429, json: { code: 'KV_OUT_OF_MEMORY', outcome: 'not-done' } });
   t.regex(rejected.json.message, /delete keys or raise --max-memory/);
 
   t.like(await jsonWhen(ask, '/partitions'), { total: 2 });

@@ -130,13 +130,13 @@ test('a listing with values includes at most 1 MiB of them', async (t) => {
   t.deepEqual([versions.length, versions.filter(({ value }) => value).length], [21, 16]);
 });
 
-test('at a full quota, a write and a rollback get the 503 of other memory errors', async (t) => {
+test('at a full quota, a write and a rollback get the 429 of other memory errors', async (t) => {
   const { ask, client } = await started;
   await client.admin().setPolicy('full/', { quotaBytes: MIB, history: 5 });
   const revision = await put(ask, 'full/k', 'a'.repeat(400_000));
   await put(ask, 'full/k', 'b'.repeat(400_000));
   const full = {
-    status: 503,
+    status: 429,
     json: { code: 'KV_OUT_OF_MEMORY', outcome: 'not-done' },
     headers: { 'retry-after': '1' },
   };

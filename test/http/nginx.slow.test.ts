@@ -107,6 +107,20 @@ test('nginx sends a request to the next node if the first node responds with 503
     t.is((await httpOf((await startNginx(t, { upstreams })).address)(line)).status, 200, line);
 });
 
+test('nginx passes on the 429 of a full quota, and does not try another node', async (t) => {
+  const node = await readyNode(t);
+  await using kv = await node.client();
+  await kv.admin().setPolicy('a', { quotaBytes: 2 ** 20 });
+  await kv.put('a', 'v'.repeat(2 ** 20 - 100));
+  const accepting = createHttpServer((_, response) => response.writeHead(200).end());
+  const { address } = await startNginx(t, { upstreams: [node.address, await listening(t, accepting)] });
+  t.like(await httpOf(address)('PUT /kv/ab', 'v'.repeat(100)), {
+    status: 429,
+    headers: { 'retry-after': '1' },
+    json: { code: 'KV_OUT_OF_MEMORY' },
+  });
+});
+
 test('requests get 503 while all nodes are down, and succeed as soon as a node is back', async (t) => {
   const ports = [await reservePort(), await reservePort(), await reservePort()];
   const ask = httpOf((await startNginx(t, { upstreams: ports.map((port) => `127.0.0.1:${port}`) })).address);
