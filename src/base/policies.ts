@@ -11,6 +11,8 @@ export interface Policy {
   readonly prefix: string;
   /** The most memory that the keys may use on each node. */
   readonly quotaBytes?: number;
+  /** How the quota evicts its keys that have a TTL. If it is absent, the cluster's setting `eviction` decides. */
+  readonly eviction?: 'lru' | 'ttl';
   /** The number of previous values that each key retains. `'off'` exempts the keys from a shorter prefix's history. */
   readonly history?: number | 'off';
   /** How long a previous value is retained. It is present if `history` is a number. */
@@ -21,16 +23,34 @@ export interface Policy {
 
 /** A change of a policy. Omitted fields retain their values, and a policy without any rule is removed. */
 export interface PolicyChange {
-  /** The most memory that the keys may use on each node, at least 1 MiB. */
+  /** The most memory that the keys may use on each node, at least 1 MiB. `'off'` also removes `eviction`. */
   readonly quotaBytes?: number | 'off';
-  /** The number of previous values that each key retains, from 1 to 100. */
-  readonly history?: number | 'off';
+  /**
+   * Makes the prefix's own quota evict its keys that have a TTL: the least recently used ones, or those closest to
+   * expiry. `'inherit'` removes the setting, so that the cluster's setting `eviction` decides.
+   */
+  readonly eviction?: 'lru' | 'ttl' | 'inherit';
+  /**
+   * The number of previous values that each key retains, from 1 to 100. `'off'` stores an exemption if a shorter prefix
+   * has a history, and otherwise removes the setting. `'inherit'` removes a history or an exemption.
+   */
+  readonly history?: number | 'off' | 'inherit';
   /** How long a previous value is retained, from 1 second to 10 years. The default is 30 days. */
   readonly historyTtlMs?: number;
 }
 
+/** A change as requests and Raft entries carry it. */
+export interface EncodedPolicyChange extends Omit<PolicyChange, 'history'> {
+  readonly history?: number | 'off';
+  /** True if the history `'off'` stores an exemption, and false if it removes the setting. */
+  readonly isExempt?: boolean;
+}
+
 const DAY_MS = 86_400_000;
 
+/** The first cluster version with exemptions from a history, and with `eviction` in a policy. */
+export const POLICY_OVERRIDES_VERSION = 10;
+export const EVICTION_CHANGES = ['lru', 'ttl', 'inherit'] as const;
 export const POLICIES_MAX = 64;
 export const POLICY_PREFIX_BYTES_MAX = 256;
 export const QUOTA_BYTES_MIN: number = 1024 * 1024;
@@ -64,20 +84,30 @@ export function isRecordOfHistory(policies: readonly Policy[], row: WireRowReade
   return historyPolicyOf(policies, (parseRecordName(row.key) as RecordName).key) !== undefined;
 }
 
+/** Returns whether a change stores an exemption. Unless it says so itself, that depends on the current `policies`. */
+export function storesExemption(policies: readonly Policy[], prefix: string, change: EncodedPolicyChange): boolean {
+  const hasHistoryAbove = (one: Policy): boolean =>
+    typeof one.history === 'number' && one.prefix !== prefix && prefix.startsWith(one.prefix);
+  return change.history === 'off' && (change.isExempt ?? policies.some(hasHistoryAbove));
+}
+
 /** Returns the reason why a change of the policy for `prefix` is invalid in any cluster, or null. */
-export function findPolicyError(prefix: string, { quotaBytes, history, historyTtlMs }: PolicyChange): string | null {
+export function findPolicyError(prefix: string, change: PolicyChange): string | null {
+  const { quotaBytes, eviction, history, historyTtlMs } = change;
   const prefixError = findPrefixError(prefix);
   if (prefixError !== null) return prefixError;
-  if (quotaBytes === undefined && history === undefined && historyTtlMs === undefined)
-    return 'the change of the policy is empty; specify a quota, a history or the TTL of the history';
+  if ([quotaBytes, eviction, history, historyTtlMs].every((field) => field === undefined))
+    return 'the change of the policy is empty; specify a quota, its eviction, a history or the TTL of the history';
   if (quotaBytes !== 'off' && isOutside(quotaBytes, QUOTA_BYTES_MIN, Number.MAX_SAFE_INTEGER))
     return `a quota must be 'off' or an integer of at least ${QUOTA_BYTES_MIN} bytes (1M), got ${describeValue(quotaBytes)}`;
-  if (history !== 'off' && isOutside(history, 1, HISTORY_MAX))
-    return `history must be 'off' or an integer from 1 to ${HISTORY_MAX}, got ${describeValue(history)}`;
+  if (eviction !== undefined && !EVICTION_CHANGES.includes(eviction))
+    return `eviction must be 'lru', 'ttl' or 'inherit', which follows the cluster's setting, got ${describeValue(eviction)}`;
+  if (history !== 'off' && history !== 'inherit' && isOutside(history, 1, HISTORY_MAX))
+    return `history must be 'off', 'inherit' or an integer from 1 to ${HISTORY_MAX}, got ${describeValue(history)}`;
   if (isOutside(historyTtlMs, HISTORY_TTL_MS_MIN, HISTORY_TTL_MS_MAX))
     return `the TTL of a history must be from 1 second to 3650 days, in integer milliseconds, got ${describeValue(historyTtlMs)} ms`;
-  if (history === 'off' && historyTtlMs !== undefined)
-    return "a history that is 'off' cannot have a TTL; omit one of them";
+  if (typeof history === 'string' && historyTtlMs !== undefined)
+    return `a history that is '${history}' cannot have a TTL; omit one of them`;
   if (prefix === '' && (typeof history === 'number' || historyTtlMs !== undefined))
     return 'the empty prefix cannot have a history, because every write would be recorded; name a prefix';
   return null;

@@ -114,7 +114,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     format < ERASURE_VERSION
       ? null
       : { version: fields.integer(version), tokens: fields.integers(Number.MAX_SAFE_INTEGER, ERASURE_TOKENS_MAX) };
-  const policies = format < POLICIES_VERSION || fields.isAtEnd ? null : readPolicies(fields);
+  const policies = format < POLICIES_VERSION || fields.isAtEnd ? null : readPolicies(fields, format);
   if (!fields.isComplete || settings === null) return null;
   if (format > OPTIONAL_SETTINGS_VERSION && format !== formatOf(settings)) return null;
   const members = rows.map((row) => row.member);

@@ -9,7 +9,7 @@ import type { StoreMerge } from '../base/merge-delay.ts';
 import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
-import type { PolicyCommand } from './policy-changes.ts';
+import { type PolicyCommand, versionOfPolicyChange } from './policy-changes.ts';
 import {
   COMMAND_BATCHES_VERSION,
   DEFAULT_STORE_VERSION,
@@ -20,7 +20,6 @@ import {
   LEASE_BOUNDS_VERSION,
   LRU_EVICTION_VERSION,
   MERGE_BY_SIZE_VERSION,
-  POLICIES_VERSION,
   PUBLISH_RELAY_VERSION,
   RAISED_EPOCHS_VERSION,
   SETTINGS_VERSION,
@@ -258,7 +257,7 @@ export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
     case 'policy':
-      return POLICIES_VERSION;
+      return versionOfPolicyChange(command);
     case 'sickness':
       return SICK_MEMBERS_VERSION;
     case 'batch':

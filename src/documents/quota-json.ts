@@ -6,6 +6,8 @@ export const QUOTA_SCHEMAS = {
   Quota: v.object({
     prefix: text,
     quotaBytes: count,
+    /** How the quota evicts, by its own policy or the cluster's setting. It is absent if the quota does not evict. */
+    eviction: v.exactOptional(v.picklist(['lru', 'ttl'])),
     /** The node on which the prefix uses the most. `usedBytes` and `unevictableBytes` are from that node. */
     node: text,
     usedBytes: count,

@@ -75,7 +75,7 @@ export const EPHEMERAL: number = Number.MAX_SAFE_INTEGER;
 export class KeyTable {
   /** Records changed keys for the durable store. Null if the cluster has no durable store. */
   notes: ChangeTracker | null = null;
-  /** Records the uses of keys. Null unless the cluster has `eviction=lru`. `clear` resets it to null. */
+  /** Records the uses of keys. Null unless the cluster or a quota has `eviction=lru`. `clear` resets it to null. */
   uses: UseTracker | null = null;
   /** Counts the keys under each quota. Null unless the cluster has a quota. `clear` resets it to null. */
   usage: PrefixUsage | null = null;

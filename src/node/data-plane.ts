@@ -290,7 +290,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.handOvers.size > 0) this.handOvers.tick();
     if (this.policies.isOn) this.policies.runRound();
     this.evictor.endOfTurn();
-    if (this.evictor.isOn) this.#compactor.check();
+    if (this.evictor.isOn || this.policies.quotas?.evictsAny) this.#compactor.check();
     this.replicator.endOfTurn();
     this.durability.endOfTurn();
     this.leasedReplies.endOfTurn();

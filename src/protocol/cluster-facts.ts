@@ -8,7 +8,7 @@
  *
  * `keyval cluster recover` sends `reform`.
  */
-import type { Policy, PolicyChange } from '../base/policies.ts';
+import type { EncodedPolicyChange, Policy } from '../base/policies.ts';
 import type { VersionHold } from '../base/version-hold.ts';
 
 export type { VersionHold };
@@ -36,9 +36,9 @@ export type ClusterRequest =
   | { readonly command: 'policies' }
   /**
    * Changes the policy of a prefix. The client repeats the request until the reply reports `isDone`. With `isTrial`, the
-   * node only validates the change and reports whether it has applied it.
+   * node only validates the change and reports whether it has applied it. The node decides `isExempt` if it is absent.
    */
-  | ({ readonly command: 'policy'; readonly prefix: string; readonly isTrial?: boolean } & PolicyChange)
+  | ({ readonly command: 'policy'; readonly prefix: string; readonly isTrial?: boolean } & EncodedPolicyChange)
   /** Removes a member or cancels its removal. The client repeats the request until the reply reports `isDone`. */
   | ({ readonly command: 'remove' } & RemovalChange)
   /**

@@ -92,6 +92,8 @@ export interface QuotaFacts {
   readonly prefix: string;
   /** The most memory that the keys with the prefix may use. */
   readonly quotaBytes: number;
+  /** How the quota evicts, by its own policy or the cluster's setting. It is absent if the quota does not evict. */
+  readonly eviction?: 'lru' | 'ttl';
   /** The memory that counts against the quota. A key counts its name, its value and 64 bytes. */
   readonly usedBytes: number;
   /** The part of `usedBytes` that evicting keys cannot free, which is all of it while eviction is off. */

@@ -1,5 +1,5 @@
 import test from 'ava';
-import type { PolicyChange } from '../../src/base/policies.ts';
+import type { EncodedPolicyChange as PolicyChange } from '../../src/base/policies.ts';
 import type { Applied, ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
@@ -8,6 +8,7 @@ import fc from '../helpers/fast-check.ts';
 
 const MIB = 2 ** 20;
 const EMPTY = mapOf({ addresses: ['a:1', 'b:1', 'c:1'] });
+const EXEMPT = { history: 'off', isExempt: true } as const;
 
 function set(clusterMap: ClusterMap, prefix: string, change: PolicyChange, nowMs = 1000): Applied {
   return applyCommand(clusterMap, { kind: 'policy', prefix, nowMs, ...change });
@@ -33,11 +34,52 @@ test('removing a history restarts the enclosing one, whose rules now apply to it
   );
 });
 
+test('an exemption outlasts other changes, and its removal restarts the enclosing history', (t) => {
+  const exempt = set(set(EMPTY, 'a/', { history: 3 }).clusterMap, 'a/b/', EXEMPT, 2000).clusterMap;
+  t.like(exempt.policies, [{ historySinceMs: 1000 }, { history: 'off' }]);
+  t.is(set(exempt, 'a/b/', EXEMPT).clusterMap, exempt);
+  t.regex(set(exempt, 'a/b/', { historyTtlMs: 1000 }).refused ?? '', /has no history/);
+  t.deepEqual(set(exempt, 'a/b/', { quotaBytes: MIB }).clusterMap.policies?.[1], {
+    prefix: 'a/b/',
+    quotaBytes: MIB,
+    history: 'off',
+  });
+  t.deepEqual(set(exempt, 'a/', { history: 'off' }).clusterMap.policies, [{ prefix: 'a/b/', history: 'off' }]);
+  t.like(set(exempt, 'a/b/', { history: 'off' }, 3000).clusterMap.policies, [{ historySinceMs: 3000 }, undefined]);
+  t.like(set(exempt, 'a/b/', { history: 3 }, 3000).clusterMap.policies, [
+    { historySinceMs: 1000 },
+    { historySinceMs: 3000 },
+  ]);
+  const inner = set(exempt, 'a/b/c/', { history: 3 }).clusterMap;
+  t.deepEqual(set(inner, 'a/b/c/', { history: 'off' }, 3000).clusterMap.policies, exempt.policies);
+});
+
+test('eviction needs a quota on the same prefix, and is removed together with it', (t) => {
+  const cache = set(EMPTY, 'a/', { quotaBytes: MIB, eviction: 'lru' }).clusterMap;
+  const policiesAfter = (change: PolicyChange) => set(cache, 'a/', change).clusterMap.policies;
+  t.deepEqual(policiesAfter({ quotaBytes: 2 * MIB }), [{ prefix: 'a/', quotaBytes: 2 * MIB, eviction: 'lru' }]);
+  t.deepEqual(policiesAfter({ eviction: 'ttl' }), [{ prefix: 'a/', quotaBytes: MIB, eviction: 'ttl' }]);
+  t.deepEqual(policiesAfter({ eviction: 'inherit' }), [{ prefix: 'a/', quotaBytes: MIB }]);
+  t.is(policiesAfter({ quotaBytes: 'off' }), undefined);
+  t.regex(set(cache, 'a/b/', { eviction: 'lru' }).refused ?? '', /requires a quota on the same prefix/);
+  t.regex(set(cache, 'a/', { quotaBytes: 'off', eviction: 'lru' }).refused ?? '', /requires a quota/);
+});
+
+test('cluster version 9 accepts no exemption and no eviction, in a command or in a map', (t) => {
+  const atVersion9 = (map: ClusterMap): ClusterMap => ({ ...map, settings: { ...map.settings, clusterVersion: 9 } });
+  for (const change of [EXEMPT, { quotaBytes: MIB, eviction: 'lru' } as const]) {
+    t.is(set(atVersion9(EMPTY), 'a/', change).refused, 'the command requires cluster version 10');
+    t.is(decodeMap(encodeMap(atVersion9(set(EMPTY, 'a/', change).clusterMap))), null);
+  }
+  t.not(decodeMap(encodeMap(atVersion9(set(EMPTY, 'a/', { history: 1 }).clusterMap))), null);
+});
+
 test('an invalid change names its cause and changes nothing', (t) => {
   const cases: [string, PolicyChange, RegExp][] = [
     ['a', {}, /is empty/],
     ['a', { quotaBytes: MIB - 1 }, /at least 1048576 bytes/],
     ['a', { quotaBytes: MIB + 0.5 }, /an integer/],
+    ['a', { quotaBytes: MIB, eviction: 'none' as 'lru' }, /'lru', 'ttl' or 'inherit'/],
     ['a', { history: 0 }, /from 1 to 100, got 0/],
     ['a', { history: 101 }, /from 1 to 100, got 101/],
     ['a', { history: 1, historyTtlMs: 999 }, /from 1 second/],
@@ -70,6 +112,8 @@ test('a map holds 64 policies, which can still be changed', (t) => {
 test('the frozen encodings of the command and of the policies in the map do not change', (t) => {
   const command = { kind: 'policy', prefix: 'a/', nowMs: 7, quotaBytes: 'off', history: 3 } as const;
   t.is(Buffer.from(encodeCommand(command)).toString(), '["policy","a/",7,0,3,""]');
+  const overrides = { ...command, ...EXEMPT, quotaBytes: MIB, eviction: 'lru' } as const;
+  t.is(Buffer.from(encodeCommand(overrides)).toString(), '["policy","a/",7,1048576,0,"",1,"lru"]');
   const clusterMap = set(applyCommand(EMPTY, command).clusterMap, '', { quotaBytes: MIB }).clusterMap;
   const items = JSON.parse(Buffer.from(encodeMap(clusterMap)).toString());
   t.is(JSON.stringify(items.at(-1)), '[["",0,1048576,"",""],["a/",7,"",3,2592000000]]');
@@ -85,6 +129,8 @@ test('commands and the maps that they produce survive encoding', async (t) => {
       nowMs: fc.nat(),
       quotaBytes: fc.constantFrom('off' as const, MIB, 2 ** 50),
       history: fc.constantFrom('off' as const, 1, 100),
+      isExempt: fc.constant(true),
+      eviction: fc.constantFrom('lru' as const, 'ttl' as const, 'inherit' as const),
       historyTtlMs: fc.constantFrom(1000, 3650 * 86_400_000),
     },
     { requiredKeys: ['kind', 'prefix', 'nowMs'], noNullPrototype: true },

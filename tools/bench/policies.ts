@@ -38,7 +38,9 @@ async function compare(name: string, settings: Settings): Promise<Comparison[]> 
   const step = onRandomKey(data, (key, value) => client.put(PREFIX + key, value));
   const measureWith = (isOn: boolean) => async (): Promise<number> => {
     for (const [prefix, change] of policies)
-      await client.admin().setPolicy(prefix, isOn ? change : { quotaBytes: 'off', history: 'off' }, { force: true });
+      await client
+        .admin()
+        .setPolicy(prefix, isOn ? change : { quotaBytes: 'off', history: 'inherit' }, { force: true });
     return (await measureCost(step, cluster.pids, roundMs / 4, roundMs)).micros;
   };
   const variants = { on: measureWith(true), off: measureWith(false) };

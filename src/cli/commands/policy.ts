@@ -1,12 +1,13 @@
 /** `keyval policy ACTION` lists and changes the policies of prefixes, such as their memory quotas. */
 import { counted } from '../../base/counted.ts';
-import { POLICIES_MAX, type Policy, type PolicyChange } from '../../base/policies.ts';
+import { POLICIES_MAX } from '../../base/policies.ts';
 import { decodeText } from '../../base/text-decoding.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { describeFileError, unusableFile } from '../../io/fs/file-errors.ts';
 import { FILE_BYTES_MAX, readNamedFile } from '../../io/fs/watched-file.ts';
 import { parseChange, parsePolicyFile } from '../policy/changes.ts';
 import { policyTable } from '../policy/quota-table.ts';
+import { remarksOn } from '../policy/remarks.ts';
 import { type ActionDefinition, selectAction } from '../shared/action-command.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { flag, type OptionTable } from '../shared/command-line.ts';
@@ -32,7 +33,7 @@ const actions: readonly PolicyAction[] = [
     name: 'set',
     synopsis: 'set PREFIX NAME=VALUE… [--force]',
     summary:
-      "change the named settings of a prefix. quota=SIZE|off limits the memory of its keys on each node. A key counts against the quota of its longest prefix, and '' covers all other keys. history=COUNT|off and history-ttl=DURATION retain previous values",
+      "change the named settings of a prefix. quota=SIZE|off limits the memory of its keys on each node. A key counts against the quota of its longest prefix, and '' covers all other keys. eviction=lru|ttl|inherit makes that quota evict its keys that have a TTL. history=COUNT and history-ttl=DURATION retain previous values. history=off stops that even if a shorter prefix has a history, and history=inherit follows the shorter prefix",
     options: ['force'],
     takesOperand: true,
     takesSecond: true,
@@ -49,7 +50,7 @@ const actions: readonly PolicyAction[] = [
   },
 ];
 
-const REMOVAL_HINT = 'to remove a policy, run keyval policy set PREFIX quota=off history=off';
+const REMOVAL_HINT = 'to remove a policy, run keyval policy set PREFIX quota=off history=inherit';
 const HINTS: ReadonlyMap<string, string> = new Map([
   ...['rm', 'del', 'delete', 'remove', 'unset'].map((name) => [name, REMOVAL_HINT] as const),
   ...['get', 'show', 'list'].map((name) => [name, 'did you mean ls?'] as const),
@@ -69,8 +70,10 @@ export const policy: Command = {
   examples: [
     ["keyval policy set '{shop}/' quota=1G", 'limit the keys that start with {shop}/ to 1 GiB'],
     ["keyval policy set '' quota=200M", 'limit all other keys together'],
+    ['keyval policy set cache/ quota=1G eviction=lru', 'make the keys with a TTL under cache/ a cache of 1 GiB'],
     ['keyval policy set config/ history=10', 'retain the last 10 values of each key that starts with config/'],
-    ['keyval policy set config/ quota=off history=off', 'remove a policy'],
+    ['keyval policy set config/secrets/ history=off', 'exempt a part of that prefix'],
+    ['keyval policy set config/ quota=off history=inherit', 'remove a policy'],
     ['keyval policy ls', 'show the use of each quota'],
     ['keyval policy load policies.json', 'restore the output of keyval policy ls --output json'],
   ],
@@ -113,19 +116,6 @@ async function set({ operands, values, format }: Invocation): Promise<void> {
   );
 }
 
-/** Returns what an operator may not expect of a change, given the policies `before` it. */
-function remarksOn(prefix: string, change: PolicyChange, before: readonly Policy[]): string[] {
-  const old = before.find((policy) => policy.prefix === prefix);
-  const bare = (name: string): string => name.replaceAll(/[{}'"]/g, '').toLowerCase();
-  const similar = old ? undefined : before.find((policy) => bare(policy.prefix) === bare(prefix));
-  if (similar) return [`${quoted(prefix)} matches other keys than ${quoted(similar.prefix)}, which has a policy too`];
-  if (old?.history === undefined) return [];
-  const { history = old.history, historyTtlMs = old.historyTtlMs } = change;
-  if (history === 'off') return ['the saved versions remain until they expire; keyval history --purge deletes them'];
-  const isSame = history === old.history && historyTtlMs === old.historyTtlMs;
-  return isSame ? [] : ['keyval rollback --at cannot reach back beyond this change, but --to can'];
-}
-
 async function load({ operands: [path], values, format }: Invocation): Promise<void> {
   if (!path) throw usage('missing FILE; usage: keyval policy load FILE');
   const changes = parsePolicyFile(await readText(path), path === '-' ? 'standard input' : path);
@@ -137,8 +127,9 @@ async function load({ operands: [path], values, format }: Invocation): Promise<v
   let warnings: readonly string[] = [];
   for (const [loaded, { prefix, change }] of changes.entries()) {
     try {
+      const options = { force: values.flag('force'), isExempt: change.history === 'off' };
       // The warnings concern all quotas together, so only the last ones are current.
-      ({ warnings } = await admin.setPolicy(prefix, change, { force: values.flag('force') }));
+      ({ warnings } = await admin.changePolicy(prefix, change, options));
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
       const progress = `stopped at ${quoted(prefix)} after ${loaded} of ${counted(changes.length, 'policy', 'policies')}`;

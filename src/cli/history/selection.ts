@@ -1,6 +1,6 @@
 /** The key or prefix that `keyval history` and `keyval rollback` work on, and the policies that record its changes. */
 import { startsWith } from '../../base/bytes.ts';
-import type { Policy } from '../../base/policies.ts';
+import { historyPolicyOf, type Policy } from '../../base/policies.ts';
 import { HISTORY_PREFIX } from '../../base/protected-keys.ts';
 import { requireRecordPrefix } from '../../client/requests/history.ts';
 import { KeyvalError, usage } from '../../errors.ts';
@@ -21,7 +21,13 @@ export interface Selection {
   readonly field: Document;
 }
 
-export type HistoryPolicy = Policy & { history: number; historyTtlMs: number; historySinceMs: number };
+export type HistoryPolicy = Policy & {
+  history: number;
+  historyTtlMs: number;
+  historySinceMs: number;
+  /** The longer prefixes whose keys the policy does not record. */
+  exemptions: readonly Buffer[];
+};
 
 /** @throws KeyvalError KV_USAGE unless there is either a key or a prefix; KV_BAD_KEY if the key cannot have a history. */
 export function selectionOf(command: string, operand: string | undefined, values: Values): Selection {
@@ -46,11 +52,16 @@ export function selectionOf(command: string, operand: string | undefined, values
 /** Returns the policies that decide the history of any selected key, sorted by prefix. */
 export async function policiesOf(client: BytesClient, { name, isPrefix }: Selection): Promise<HistoryPolicy[]> {
   const all = await client.admin().policiesWithoutUse();
-  const policies = all.filter((policy): policy is HistoryPolicy => policy.history !== undefined);
-  const enclosing = policies.findLast(({ prefix }) => startsWith(name, Buffer.from(prefix)));
-  return policies.filter(
-    (policy) => policy === enclosing || (isPrefix && startsWith(Buffer.from(policy.prefix), name)),
-  );
+  const enclosing = historyPolicyOf(all, name);
+  const isInside = ({ prefix, history }: Policy): boolean =>
+    isPrefix && typeof history === 'number' && startsWith(Buffer.from(prefix), name);
+  const exemptionsFrom = (policy: Policy): Buffer[] =>
+    all.flatMap(({ prefix, history }) =>
+      history === 'off' && prefix.startsWith(policy.prefix) ? [Buffer.from(prefix)] : [],
+    );
+  return all
+    .filter((policy) => policy === enclosing || isInside(policy))
+    .map((policy) => ({ ...policy, exemptions: exemptionsFrom(policy) }) as HistoryPolicy);
 }
 
 export function noPolicyError({ label }: Selection): KeyvalError {

@@ -78,7 +78,8 @@ export class TimedRollback {
     const { key, current, records } = listed;
     const { atMs, policies, overwritesExpiring, ephemeralKeys } = this.#plan;
     const policy = policies[this.#prefixes.match(key, 0, key.length)];
-    if (policy === undefined || (records.length === 0 && recordPrefixOf(key) === null))
+    const isExempt = policy?.exemptions.some((prefix) => prefix.equals(key.subarray(0, prefix.length)));
+    if (policy === undefined || isExempt || (records.length === 0 && recordPrefixOf(key) === null))
       return { key, action: current === null ? 'unchanged' : 'unrecorded' };
     if (findGap(policy, atMs) !== null) return { key, action: 'skip', reason: 'truncated' };
     const isEphemeral = ephemeralKeys.size > 0 && ephemeralKeys.has(keyText(key));

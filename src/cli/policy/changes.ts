@@ -1,7 +1,7 @@
 /** Parses and validates the changes that `keyval policy set` and `keyval policy load` send to the cluster. */
 import * as v from 'valibot';
 import { nearest } from '../../base/nearest.ts';
-import { findPolicyError, type PolicyChange } from '../../base/policies.ts';
+import { EVICTION_CHANGES, findPolicyError, type PolicyChange } from '../../base/policies.ts';
 import { parseByteSize, parseDurationMs } from '../../base/quantities.ts';
 import { type KeyvalError, usage } from '../../errors.ts';
 import { JsonDocument, type JsonPath, JsonSyntaxError, type TextPosition } from '../../json/json-text.ts';
@@ -17,21 +17,32 @@ interface Setting {
   /** Completes the sentence "NAME must be …". */
   readonly rule: string;
   /** Returns null if the text is invalid. */
-  parse(text: string): number | 'off' | null;
+  parse(text: string): number | string | null;
 }
 
-function orOff(parse: Setting['parse']): Setting['parse'] {
-  return (text) => (text.toLowerCase() === 'off' ? 'off' : parse(text));
+function wordOr(words: readonly string[], parse: Setting['parse'] = () => null): Setting['parse'] {
+  return (text) => words.find((word) => word === text.toLowerCase()) ?? parse(text);
 }
 
 const SETTINGS: ReadonlyMap<string, Setting> = new Map<string, Setting>([
-  ['quota', { field: 'quotaBytes', rule: 'a size (such as 64M or 1.5G) or off', parse: orOff(parseByteSize) }],
+  [
+    'quota',
+    { field: 'quotaBytes', rule: 'a size (such as 64M or 1.5G) or off', parse: wordOr(['off'], parseByteSize) },
+  ],
+  [
+    'eviction',
+    {
+      field: 'eviction',
+      rule: "lru, ttl or inherit, which follows the cluster's setting",
+      parse: wordOr(EVICTION_CHANGES),
+    },
+  ],
   [
     'history',
     {
       field: 'history',
-      rule: 'a number of values or off',
-      parse: orOff((text) => (/^\d+$/.test(text) ? Number(text) : null)),
+      rule: 'a number of values, off or inherit',
+      parse: wordOr(['off', 'inherit'], (text) => (/^\d+$/.test(text) ? Number(text) : null)),
     },
   ],
   [
@@ -55,7 +66,7 @@ export function parseChange([prefix, ...settings]: readonly string[]): PrefixCha
   if (prefix === undefined || names.some((name) => prefix.startsWith(`${name}=`)))
     throw usage(`missing PREFIX; pass '' for the empty prefix; ${SET_USAGE}`);
   if (settings.length === 0) throw usage(`missing NAME=VALUE; ${SET_USAGE}`);
-  const change: Record<string, number | 'off'> = {};
+  const change: Record<string, number | string> = {};
   for (const operand of settings) {
     const [, name, text = ''] = /^\s*([^=]*?)\s*=\s*(.*?)\s*$/s.exec(operand) ?? [];
     if (name === undefined) throw usage(`expected NAME=VALUE, got ${quoted(operand)}; ${SET_USAGE}`);
@@ -81,21 +92,23 @@ const policySchema = v.strictObject(
   {
     prefix: v.string('"prefix" must be a string'),
     quotaBytes: numberField('quotaBytes'),
-    history: numberField('history'),
+    eviction: v.exactOptional(v.picklist(['lru', 'ttl'], '"eviction" must be "lru" or "ttl"')),
+    history: v.exactOptional(v.union([v.number(), v.literal('off')], '"history" must be a number or "off"')),
     historyTtlMs: numberField('historyTtlMs'),
     // These two describe the cluster that was listed, and are ignored.
     historySinceMs: v.exactOptional(v.unknown()),
     use: v.exactOptional(v.unknown()),
   },
   ({ expected, received }) =>
-    `${expected === 'never' ? `the field ${received} is unknown; ` : ''}a policy must be an object with "prefix" and the settings "quotaBytes", "history" or "historyTtlMs"`,
+    `${expected === 'never' ? `the field ${received} is unknown; ` : ''}a policy must be an object with "prefix" and the settings "quotaBytes", "eviction", "history" or "historyTtlMs"`,
 );
 const FILE_RULE = 'expected an object with the list "policies", as keyval policy ls --output json prints it';
 const fileSchema = v.object({ policies: v.array(policySchema, FILE_RULE) }, FILE_RULE);
 
 /**
  * Parses the JSON of `policy ls`. `source` names the file in error messages. The longest prefix comes first in the
- * result, because its keys would otherwise count against a shorter prefix's quota for a moment, and could be evicted.
+ * result, because its keys would otherwise count against a shorter prefix's quota for a moment, and could be evicted
+ * or, despite an exemption, recorded.
  * @throws KeyvalError KV_USAGE with the line and column of the first error.
  */
 export function parsePolicyFile(text: string, source: string): PrefixChange[] {
@@ -121,6 +134,8 @@ export function parsePolicyFile(text: string, source: string): PrefixChange[] {
     if (changes.has(prefix)) throw invalid(position(), `the prefix ${quoted(prefix)} appears twice`);
     if ('historyTtlMs' in change && !('history' in change))
       throw invalid(position(), '"historyTtlMs" requires "history"');
+    if ('eviction' in change && !('quotaBytes' in change))
+      throw invalid(position(), '"eviction" requires "quotaBytes"');
     changes.set(prefix, { prefix, change });
   }
   return [...changes.values()].sort((a, b) => b.prefix.length - a.prefix.length);

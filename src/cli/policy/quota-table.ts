@@ -10,9 +10,11 @@ const HEADINGS = ['PREFIX', 'QUOTA', 'USED', 'UNEVICTABLE', 'EVICTED', 'REJECTED
 /** Returns a table of the policies, or an empty string if there are none. */
 export function policyTable(policies: readonly PolicyInfo[], width: number = reportWidth()): string {
   if (policies.length === 0) return '';
-  const hasHistory = policies.some(({ history }) => history !== undefined);
-  const rows = policies.map((policy) => [...quotaCells(policy), ...(hasHistory ? [historyCell(policy)] : [])]);
-  return splitTable([[...HEADINGS, ...(hasHistory ? ['HISTORY'] : [])], ...rows], width);
+  const columns = Object.entries({ EVICTION: evictionCell, HISTORY: historyCell }).filter(([, cellOf]) =>
+    policies.some((policy) => cellOf(policy) !== '-'),
+  );
+  const rows = policies.map((policy) => [...quotaCells(policy), ...columns.map(([, cellOf]) => cellOf(policy))]);
+  return splitTable([[...HEADINGS, ...columns.map(([heading]) => heading)], ...rows], width);
 }
 
 /** Returns a table of the quotas, or an empty string if there are none. */
@@ -30,6 +32,10 @@ function quotaCells({ prefix, quotaBytes, use }: PolicyInfo): string[] {
   const share = `${Math.floor((100 * use.unevictableBytes) / use.quotaBytes)}%`;
   const counts = [use.evictedKeys, use.rejectedWrites].map((count) => count.toLocaleString('en-US'));
   return [...cells, bytesText(use.usedBytes), share, ...counts, use.node];
+}
+
+function evictionCell({ use, eviction }: PolicyInfo): string {
+  return eviction ?? use?.eviction ?? '-';
 }
 
 function historyCell({ history, historyTtlMs }: PolicyInfo): string {

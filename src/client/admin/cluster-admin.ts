@@ -38,11 +38,13 @@ import {
 } from './lock-admin.ts';
 import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
 import {
+  encodeChange,
   findPolicyWarnings,
   type PolicyInfo,
   type PolicyOptions,
   type PolicyResult,
   requireQuotaAboveUse,
+  requireSupport,
   type UpNode,
   withUse,
 } from './policies.ts';
@@ -82,6 +84,7 @@ const forceTable: OptionTable<Pick<RemovalOptions, 'force'>> = new OptionTable('
 
 const policyTable: OptionTable<PolicyChange> = new OptionTable('setPolicy', {
   quotaBytes: anything,
+  eviction: anything,
   history: anything,
   historyTtlMs: anything,
 });
@@ -366,7 +369,8 @@ export class ClusterAdmin {
    * Changes the policy of a prefix, and resolves when the nodes that reply have applied it. Fields that `change` omits
    * keep their values. It needs the `admin` permission for all keys, and also `read` to measure the use of a quota.
    * @throws KeyvalError KV_USAGE if the policy is invalid; KV_OUT_OF_MEMORY if a quota would be below its current use,
-   *   unless `force` is set; KV_AMBIGUOUS if the change was proposed but not confirmed before the timeout.
+   *   unless `force` is set; KV_AMBIGUOUS if the change was proposed but not confirmed before the timeout; KV_VERSION
+   *   for `eviction` or an exemption while the cluster is being upgraded from 0.5.0.
    * @example
    * ```ts
    * const { warnings } = await kv.admin().setPolicy('{shop}/', { quotaBytes: 2 ** 30 });
@@ -376,12 +380,23 @@ export class ClusterAdmin {
   async setPolicy(prefix: string, change: PolicyChange, options: PolicyOptions = {}): Promise<PolicyResult> {
     validateOptions(policyTable, change);
     validateOptions(policyOptionsTable, options);
+    return await this.changePolicy(prefix, change, options);
+  }
+
+  /** @internal Works like `setPolicy`. With `isExempt`, it stores an exemption even if no shorter prefix has a history. */
+  async changePolicy(
+    prefix: string,
+    change: PolicyChange,
+    options: PolicyOptions & { readonly isExempt?: boolean },
+  ): Promise<PolicyResult> {
     const invalid = findPolicyError(prefix, change);
     if (invalid !== null) throw usage(invalid);
-    const request = { command: 'policy', prefix, ...change } as const;
+    const request = { command: 'policy', prefix, ...encodeChange(change, options.isExempt) } as const;
     const trial = { ...request, isTrial: true };
-    await this.#request(await this.#workingLink(), trial);
-    const [before, nodes] = await Promise.all([this.policiesWithoutUse(), this.#upNodes()]);
+    const [link, before] = await Promise.all([this.#workingLink(), this.policiesWithoutUse()]);
+    requireSupport(link, before, prefix, request);
+    await this.#request(link, trial);
+    const nodes = await this.#upNodes();
     if (change.quotaBytes !== undefined && !options.force)
       await requireQuotaAboveUse(prefix, change.quotaBytes, before, nodes, (start) => this.#sizeOf(start));
     await this.#proposeAndWait(request, 'the policy was');

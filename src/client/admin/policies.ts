@@ -1,13 +1,21 @@
 /** Combines the policies of the cluster map with what the nodes report about their quotas. */
 import { largestOf } from '../../base/arrays.ts';
 import { slotOfPrefix } from '../../base/hash-slot.ts';
-import { type Policy, quotaCostOf } from '../../base/policies.ts';
+import {
+  type EncodedPolicyChange,
+  POLICY_OVERRIDES_VERSION,
+  type Policy,
+  type PolicyChange,
+  quotaCostOf,
+  storesExemption,
+} from '../../base/policies.ts';
 import { HISTORY_PREFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { mebibytesText } from '../../base/quantities.ts';
 import { KeyvalError } from '../../errors.ts';
 import { prefixText } from '../../protocol/error-texts.ts';
 import type { QuotaFacts } from '../../protocol/node-facts.ts';
 import type { Size } from '../../protocol/usage-tree.ts';
+import type { NodeLink } from '../connection/node-link.ts';
 import type { NodeStatus } from './cluster-status.ts';
 
 export type { Policy, PolicyChange } from '../../base/policies.ts';
@@ -37,6 +45,31 @@ export type UpNode = Extract<NodeStatus, { state: 'up' }>;
 
 /** Keys take up to a third more memory than their quota counts, and a node evicts from 88 % of its limit on. */
 const QUOTAS_SHARE_MAX = 0.6;
+
+export function encodeChange({ history, ...rest }: PolicyChange, isExempt = false): EncodedPolicyChange {
+  if (history === 'inherit') return { ...rest, history: 'off', isExempt: false };
+  return { ...rest, ...(history !== undefined && { history }), ...(isExempt && { isExempt }) };
+}
+
+/**
+ * Checks that a node understands a change. An older one would ignore `eviction`, and confirm `history=off` while a
+ * shorter prefix's history continues to record the keys.
+ * @throws KeyvalError KV_VERSION otherwise.
+ */
+export function requireSupport(
+  { endpoint, version }: NodeLink,
+  policies: readonly Policy[],
+  prefix: string,
+  change: EncodedPolicyChange,
+): void {
+  const isExempt = storesExemption(policies, prefix, change);
+  if (version >= POLICY_OVERRIDES_VERSION || (!isExempt && change.eviction === undefined)) return;
+  const feature = isExempt ? "an exemption from a shorter prefix's history" : 'eviction in a policy';
+  throw new KeyvalError(
+    'KV_VERSION',
+    `${feature} requires protocol version ${POLICY_OVERRIDES_VERSION}, but ${endpoint} has version ${version}; upgrade every node first, and remove any --hold-version (see keyval cluster status)`,
+  );
+}
 
 export function withUse(policy: Policy, nodes: readonly UpNode[]): PolicyInfo {
   const uses = nodes.flatMap(({ address, quotas = [] }) =>

@@ -139,7 +139,7 @@ function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
     )
     .filter(({ share }) => share >= QUOTA_NEARLY_FULL_SHARE);
   const action =
-    'Delete keys with that prefix, or raise its quota with `keyval policy set PREFIX quota=SIZE`. `keyval usage PREFIX` shows what fills it, except the previous values of a history, which count too. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
+    'Delete keys with that prefix, or raise its quota with `keyval policy set PREFIX quota=SIZE`. `keyval usage PREFIX` shows what fills it, except the previous values of a history, which count too. For a cache, give the keys a TTL and run `keyval policy set PREFIX eviction=lru`.';
   return [...Map.groupBy(nearlyFull, ({ prefix }) => prefix).values()].map((group) => {
     const { endpoint, prefix, share } = group.reduce((fullest, one) => (one.share > fullest.share ? one : fullest));
     const message = `Keys that cannot be evicted use ${Math.floor(100 * share)} % of the quota of the prefix ${JSON.stringify(prefix)} on ${endpoint}; its writes are rejected at the quota.`;

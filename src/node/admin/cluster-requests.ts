@@ -7,6 +7,7 @@ import * as v from 'valibot';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { isMergeDelay } from '../../base/merge-delay.ts';
+import { EVICTION_CHANGES, storesExemption } from '../../base/policies.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
@@ -174,6 +175,8 @@ const requestSchema = v.variant('command', [
     quotaBytes: v.exactOptional(v.union([v.literal('off'), v.number()])),
     history: v.exactOptional(v.union([v.literal('off'), v.number()])),
     historyTtlMs: v.exactOptional(v.number()),
+    isExempt: v.exactOptional(v.boolean()),
+    eviction: v.exactOptional(v.picklist(EVICTION_CHANGES)),
     isTrial: optionalFlag,
   }),
   v.object({
@@ -251,7 +254,9 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest,
     }
     case 'policy': {
       const { command: kind, isTrial, ...change } = request;
-      return proposeIfNeeded(host, { kind, ...change, nowMs: Math.floor(host.context.ports.clock.unixMs()) }, isTrial);
+      const isExempt = storesExemption(mapOf(host).policies ?? [], change.prefix, change);
+      const nowMs = Math.floor(host.context.ports.clock.unixMs());
+      return proposeIfNeeded(host, { kind, ...change, isExempt, nowMs }, isTrial);
     }
     case 'remove':
       return proposeIfNeeded(host, removalCommand(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));

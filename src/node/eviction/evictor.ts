@@ -42,6 +42,7 @@ export class Evictor {
   readonly #replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>;
   readonly #search: VictimSearch = new VictimSearch();
   #isOn = false;
+  #isLru = false;
   #roundAtMs: number = Number.NEGATIVE_INFINITY;
   #isTimerSet = false;
   #hasCommitted = false;
@@ -53,7 +54,7 @@ export class Evictor {
     this.#context = context;
     this.#replicator = replicator;
     this.uses = new UseTracking(context);
-    this.transfers = new OrderTransfers(context, (keys) => this.uses.orderOf(keys));
+    this.transfers = new OrderTransfers(context, this.uses);
   }
 
   get isOn(): boolean {
@@ -64,7 +65,8 @@ export class Evictor {
   onSettingsChanged(): void {
     const { clusterMap, memory } = this.#context;
     this.#isOn = evictsKeys(clusterMap?.settings.eviction);
-    this.uses.setOn(clusterMap?.settings.eviction === 'lru');
+    this.#isLru = clusterMap?.settings.eviction === 'lru';
+    this.uses.setScope(this.#isLru, clusterMap?.policies ?? []);
     this.transfers.onMapChanged();
     memory.pinnedBytes = this.#isActive ? (memory.pinnedBytes ?? 0) : null;
   }
@@ -152,7 +154,7 @@ export class Evictor {
   endOfTurn(): void {
     if (this.#hasCommitted) this.#sendCommitPoints();
     this.uses.sendReports();
-    if (!this.#isOn) return;
+    if (!this.#isOn && !this.uses.isOn) return;
     const { memory, nowMs, stopping } = this.#context;
     const intervalMs = memory.usedBytes < memory.limits.writes / 2 && !memory.isArenaNear ? RELAXED_ROUND_MS : ROUND_MS;
     if (stopping || nowMs - this.#roundAtMs < intervalMs) return;
@@ -226,12 +228,12 @@ export class Evictor {
       const { id, state } = replica;
       const primary = primaries[id] ?? null;
       if (primary === null ? this.#reachablePrimaryOf(id) === null : !primary.writable) continue;
-      if (uses.isOn) {
+      if (this.#isLru) {
         const order = uses.orderOf(state.keys);
         sources.push({ partition: id, keys: state.keys, idleMs: primary ? order.oldestIdleMs : order.reportedIdleMs });
       } else this.#search.add(id, state.keys, primary?.logTimeMs() ?? replica.core.logTimeAt(nowMs));
     }
-    const { shares, idleMs } = uses.isOn
+    const { shares, idleMs } = this.#isLru
       ? planLruEviction(sources, bytes)
       : { shares: this.#search.run(bytes), idleMs: 0 };
     for (const [id, share] of shares) this.#request(id, share, idleMs);
@@ -258,7 +260,7 @@ export class Evictor {
     beginNamed(frames, EVCT, 0, id, appliedEpoch);
     frames.u32(appliedOperation);
     frames.u32(Math.min(bytes, 2 ** 32 - 1));
-    if (this.uses.isOn) frames.u32(idleMs);
+    if (this.#isLru) frames.u32(idleMs);
     frames.end();
   }
 
@@ -267,7 +269,7 @@ export class Evictor {
     // A stopping node evicts no keys, or its final flush to the durable store might never finish (S30).
     if (!this.#isOn || this.#context.stopping || !partition.writable) return false;
     const { keys } = partition.state;
-    const victims = this.uses.isOn ? this.uses.orderOf(keys).idleFor(idleMs) : keys.victims;
+    const victims = this.#isLru ? this.uses.orderOf(keys).idleFor(idleMs) : keys.victims;
     if (partition.expiry.appendEvictions(victims, bytes, seenOperation, partition.logTimeMs()) === 0) return false;
     partition.changed();
     return true;

@@ -9,6 +9,7 @@ import { IDLE } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { UseOrder } from './use-order.ts';
+import type { UseTracking } from './use-tracking.ts';
 
 /** All transfers of a node together send this much to each replica in one step. */
 const STEP_BYTES: number = 32 * 1024;
@@ -27,13 +28,13 @@ interface Transfer {
 
 export class OrderTransfers {
   readonly #context: NodeContext;
-  readonly #orderOf: (keys: KeyTable) => UseOrder;
+  readonly #uses: UseTracking;
   readonly #transfers: Map<number, Transfer> = new Map();
   #previousMap: ClusterMap | null = null;
 
-  constructor(context: NodeContext, orderOf: (keys: KeyTable) => UseOrder) {
+  constructor(context: NodeContext, uses: UseTracking) {
     this.#context = context;
-    this.#orderOf = orderOf;
+    this.#uses = uses;
   }
 
   /** Starts the transfers that a change of the cluster map calls for. */
@@ -41,7 +42,7 @@ export class OrderTransfers {
     const { clusterMap, members, replicas } = this.#context;
     const previous = this.#previousMap;
     this.#previousMap = clusterMap;
-    if (previous === null || clusterMap?.settings.eviction !== 'lru') return;
+    if (previous === null || clusterMap === null || !this.#uses.isOn) return;
     const wasIdle = this.#transfers.size === 0;
     for (const [id, { primary, isr }] of clusterMap.partitions.entries()) {
       const [before, keys] = [previous.partitions[id], replicas[id]?.state.keys];
@@ -50,7 +51,7 @@ export class OrderTransfers {
       const isLeaving = clusterMap.members[members.self]?.health === 'leaving';
       const isHandingOver = (isLeaving || primary !== members.self) && !this.#transfers.has(id);
       if (!isHandingOver && isr.every((member) => before.isr.includes(member))) continue;
-      const order = this.#orderOf(keys);
+      const order = this.#uses.orderOf(keys);
       order.startSending();
       this.#transfers.set(id, { epoch: before.epoch, keys, order, count: keys.evictableCount, sentCount: 0 });
     }
@@ -94,17 +95,16 @@ export class OrderTransfers {
 
   /** Handles the chunk in `body[start, end)` of an IDLE frame. Returns false if it is malformed. */
   onChunk(id: number, epoch: number, body: Uint8Array, start: number, end: number): boolean {
-    const { replicas, clusterMap } = this.#context;
-    const keys = replicas[id]?.state.keys;
-    if (keys === undefined || clusterMap?.settings.eviction !== 'lru') return true;
-    const order = this.#orderOf(keys);
+    const keys = this.#context.replicas[id]?.state.keys;
+    if (keys === undefined || !this.#uses.isOn) return true;
+    const order = this.#uses.orderOf(keys);
     if (!order.acceptChunk(epoch, body[start] === 1)) return true;
     for (let at = start + 1; at < end;) {
       const keyStart = at + KEY_HEADER_BYTES;
       const keyEnd = keyStart + (keyStart < end ? readU16(body, at + 4) : 0);
       if (keyEnd > end || keyEnd === keyStart) return false;
       const slot = keys.find(body, keyStart, keyEnd);
-      if (slot >= 0 && keys.isEvictable(slot)) order.place(slot, readU32(body, at));
+      if (slot >= 0 && order.tracks(slot)) order.place(slot, readU32(body, at));
       at = keyEnd;
     }
     return true;

@@ -38,9 +38,14 @@ interface Time {
   readonly nowMs: number;
 }
 
+/** Selects the evictable keys that an order tracks. */
+export type UseScope = (keys: KeyTable, slot: number) => boolean;
+
 export class UseOrder implements UseTracker, Victims {
   readonly #keys: KeyTable;
   readonly #time: Time;
+  /** Null if the order tracks all evictable keys. */
+  readonly #scope: UseScope | null;
   readonly #links: IntColumn = new IntColumn(grownLength);
   /** The time that counts as the last use of the keys that the table already had. */
   readonly #createdAt: number;
@@ -68,7 +73,8 @@ export class UseOrder implements UseTracker, Victims {
   #cappedAtMs: number;
 
   /** Creates an order for `keys`. The keys that the table already has are not victims until `build` has added them. */
-  constructor(keys: KeyTable, time: Time) {
+  constructor(keys: KeyTable, time: Time, scope: UseScope | null = null) {
+    this.#scope = scope;
     this.#keys = keys;
     this.#time = time;
     this.#links.set(ENDS, ENDS);
@@ -103,8 +109,13 @@ export class UseOrder implements UseTracker, Victims {
     return this.#isLinked(link) ? this.#idleMsAt(link) : this.#msSince(this.#createdAt);
   }
 
+  tracks(slot: number): boolean {
+    return this.#keys.isEvictable(slot) && (this.#scope?.(this.#keys, slot) ?? true);
+  }
+
   use(slot: number): void {
-    this.#moveToNewest(linkOf(slot));
+    const link = linkOf(slot);
+    if (this.#scope === null || this.#isLinked(link) || this.#scope(this.#keys, slot)) this.#moveToNewest(link);
   }
 
   forget(slot: number): void {
@@ -180,7 +191,7 @@ export class UseOrder implements UseTracker, Victims {
     for (; left > 0 && this.#found !== null; left -= 1) {
       const slot = this.#found.take();
       if (slot < 0) this.#found = null;
-      else if (this.#keys.isEvictable(slot) && !this.#isLinked(linkOf(slot)))
+      else if (this.tracks(slot) && !this.#isLinked(linkOf(slot)))
         this.#link(linkOf(slot), this.#placed, this.#createdAt);
     }
     return steps - left;
@@ -190,7 +201,7 @@ export class UseOrder implements UseTracker, Victims {
     const keys = this.#keys;
     const slot = this.#scanSlot;
     this.#scanSlot = slot + 1 < keys.capacity ? slot + 1 : -1;
-    if (!keys.isEvictable(slot)) return;
+    if (!this.tracks(slot)) return;
     if (this.#found === null) this.#baseEpoch = keys.epoch(slot);
     this.#found ??= new DeadlineTree(new FloatColumn(), 1);
     const age = Math.max(1, BASE_AGE + (this.#baseEpoch - keys.epoch(slot)) * TWO_TO_32 - keys.operation(slot));

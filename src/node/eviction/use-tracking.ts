@@ -1,18 +1,21 @@
 /**
- * Maintains the use order of a node's replicas while the cluster has `eviction=lru`, and exchanges the two hints that
- * replace the replication of reads (C37, C38). A primary reports how long its oldest key has been idle (IDLE), and a
- * backup reports a key that only its stale reads keep in use (USED). Either hint may be lost.
+ * Maintains the use order of a node's replicas while the cluster or a quota has `eviction=lru`, and exchanges the two
+ * hints that replace the replication of reads (C37, C38). A primary reports how long its oldest key has been idle
+ * (IDLE), and a backup reports a key that only its stale reads keep in use (USED). Either hint may be lost.
  */
 
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
+import type { Policy } from '../../base/policies.ts';
+import { PrefixMatcher } from '../../base/prefix-matcher.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
+import { quotaOf } from '../../keyspace/prefix-usage.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { IDLE, USED } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
-import { UseOrder } from './use-order.ts';
+import { UseOrder, type UseScope } from './use-order.ts';
 
 /** The number of keys that one event-loop turn examines or adds while use orders are being built. */
 const BUILD_STEPS_PER_TURN = 8192;
@@ -26,6 +29,9 @@ const QUEUED_BYTES_MAX: number = 1024 * 1024;
 export class UseTracking {
   readonly #context: NodeContext;
   #isOn = false;
+  #scope: UseScope | null = null;
+  /** Identifies the keys that are tracked, so that other changes of the cluster map retain their order. */
+  #scopeName = '';
   #isBuilding = false;
   /** The partitions whose followers are due an IDLE frame. */
   readonly #unreported: Set<PartitionPrimary> = new Set();
@@ -44,12 +50,22 @@ export class UseTracking {
     return orders.reduce((most, order) => (order instanceof UseOrder ? Math.max(most, order.oldestIdleMs) : most), 0);
   }
 
-  /** Starts or stops the tracking. Stopping frees its memory. */
-  setOn(isOn: boolean): void {
-    if (isOn === this.#isOn) return;
-    this.#isOn = isOn;
-    if (isOn) return this.maintain();
+  /**
+   * Tracks all evictable keys, or else those of the quotas with `eviction=lru` (Q8). If that selects other keys than
+   * before, it discards the orders, which frees their memory.
+   */
+  setScope(tracksAll: boolean, policies: readonly Policy[]): void {
+    const caches = policies.filter(({ eviction }) => eviction === 'lru');
+    const quotas = policies.filter(
+      ({ prefix, quotaBytes }) => quotaBytes !== undefined && caches.some((cache) => prefix.startsWith(cache.prefix)),
+    );
+    const name = tracksAll ? 'all' : JSON.stringify(quotas.map((quota) => [quota.prefix, caches.includes(quota)]));
+    if (name === this.#scopeName) return;
+    this.#scopeName = name;
+    this.#isOn = tracksAll || caches.length > 0;
+    this.#scope = tracksAll ? null : scopeOf(quotas);
     for (const replica of this.#context.replicas) if (replica !== null) replica.state.keys.uses = null;
+    if (this.#isOn) this.maintain();
   }
 
   /** Gives a use order to each new key table, and caps the idle times of the others. Call it periodically. */
@@ -60,7 +76,7 @@ export class UseTracking {
   /** Returns the use order of `keys`, which it creates if necessary. Call it only while the tracking is on. */
   orderOf(keys: KeyTable): UseOrder {
     if (keys.uses instanceof UseOrder) return keys.uses;
-    const order = new UseOrder(keys, this.#context);
+    const order = new UseOrder(keys, this.#context, this.#scope);
     keys.uses = order;
     if (!order.isBuilt && !this.#isBuilding) {
       this.#isBuilding = true;
@@ -126,6 +142,7 @@ export class UseTracking {
   onStaleRead(id: number, keys: KeyTable, slot: number): void {
     if (!this.#isOn || !keys.isEvictable(slot)) return;
     const order = this.orderOf(keys);
+    if (!order.tracks(slot)) return;
     const backup = this.#context.backups[id] ?? null;
     if (backup === null) return order.use(slot);
     const intervalMs = Math.max(REPORT_MS_MIN, Math.min(REPORT_MS_MAX, order.oldestIdleMs * REPORT_SHARE));
@@ -141,4 +158,15 @@ export class UseTracking {
     const { primaries, partitionCount } = this.#context;
     primaries[partitionOfSlot(hashSlot(bytes, start, end), partitionCount)]?.state.keys.access(bytes, start, end);
   }
+}
+
+/** Selects the keys whose own quota has `eviction=lru`. `quotas` must include all those inside such a quota's prefix. */
+function scopeOf(quotas: readonly Policy[]): UseScope {
+  const prefixes = new PrefixMatcher(quotas.map(({ prefix }) => prefix));
+  const isLru = quotas.map(({ eviction }) => eviction === 'lru');
+  return (keys, slot) => {
+    const start = keys.keyOffset(slot);
+    const quota = quotaOf(prefixes, keys.keyChunk(slot), start, start + keys.keyLength(slot));
+    return quota >= 0 && isLru[quota] === true;
+  };
 }

@@ -19,7 +19,7 @@ export class Histories {
   readonly #policies: readonly Policy[];
   readonly #prefixes: PrefixMatcher;
 
-  /** Each of the `policies` must have a history. */
+  /** Each of the `policies` must have a history or an exemption. */
   constructor(policies: readonly Policy[]) {
     this.#policies = policies;
     this.#prefixes = new PrefixMatcher(policies.map(({ prefix }) => prefix));
@@ -28,7 +28,8 @@ export class Histories {
   /** Returns the policy for the history of the key `key[start, end)`, or null if the key has none. */
   policyOf(key: Uint8Array, start: number, end: number): Policy | null {
     const index = this.#prefixes.match(key, start, end);
-    return index < 0 || recordNameLength(key, start, end) < 0 ? null : (this.#policies[index] as Policy);
+    const policy = index < 0 ? null : (this.#policies[index] as Policy);
+    return policy === null || policy.history === 'off' || recordNameLength(key, start, end) < 0 ? null : policy;
   }
 
   /** Appends a `saveVersion` entry for each of the `changes` whose key has a history. The write must follow directly. */

@@ -70,7 +70,7 @@ export class Policies {
       this.#current = policies;
       this.isOn = policies !== undefined;
       const withHistory = policies?.filter(({ history }) => history !== undefined) ?? [];
-      this.#histories = withHistory.length === 0 ? null : new Histories(withHistory);
+      this.#histories = withHistory.every(({ history }) => history === 'off') ? null : new Histories(withHistory);
       this.#setQuotas(policies?.filter((policy): policy is QuotaPolicy => policy.quotaBytes !== undefined) ?? []);
     }
     this.quotas?.usage.update();
@@ -79,8 +79,7 @@ export class Policies {
   #setQuotas(policies: readonly QuotaPolicy[]): void {
     const { quotas } = this;
     const prefixes = policies.map(({ prefix }) => prefix);
-    if (quotas !== null && haveSameItems(prefixes, quotas.usage.prefixes.names))
-      return quotas.limits.set(policies.map(({ quotaBytes }) => quotaBytes));
+    if (quotas !== null && haveSameItems(prefixes, quotas.usage.prefixes.names)) return quotas.update(policies);
     quotas?.usage.close();
     this.#uploads.clear();
     this.quotas = policies.length === 0 ? null : new Quotas(this.#context, this.#host.evictor, policies, quotas);
@@ -97,7 +96,7 @@ export class Policies {
       for (const body of this.#uploads.keys()) if (!inTransfer.has(body)) this.#forgetUpload(body);
     }
     // A stopping node evicts no keys, or its final flush to the durable store might never finish (S30).
-    if (this.#host.evictor.isOn && !stopping) quotas.evict();
+    if (quotas.evictsAny && !stopping) quotas.evict();
   }
 
   /** Returns the error for the write in `bytes[start, end)` if a policy does not admit it, or else null. */
@@ -240,7 +239,7 @@ export class Policies {
   }
 
   #reject(quotas: Quotas, quota: number, isTemporary: boolean): Rejection {
-    const evicting = this.#host.evictor.isOn ? 'unevictable' : 'full';
+    const evicting = quotas.evicts(quota) ? 'unevictable' : 'full';
     const prefix = quotas.usage.prefixes.names[quota] as string;
     const text = quotaText(prefix, quotas.limits[quota] as number, isTemporary ? 'temporary' : evicting);
     if (!isTemporary) quotas.onRejected(quota, this.#growth);

@@ -2,6 +2,7 @@
  * Enforces the quotas of one set of prefixes on a node: it admits the writes of the node's primaries, and decides how
  * much they evict (Q5 to Q8). A quota is identified by the index of its prefix.
  */
+import type { EvictionPolicy } from '../../base/eviction-policy.ts';
 import type { Policy } from '../../base/policies.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
 import { addAt } from '../../keyspace/prefix-usage.ts';
@@ -35,6 +36,9 @@ export class Quotas implements LedgerSums {
   readonly evictedKeys: Float64Array;
   readonly rejectedWrites: Float64Array;
   readonly limits: Float64Array;
+  /** The setting `eviction` of each quota's own policy. */
+  #evictions: readonly Policy['eviction'][] = [];
+  #hasOwnEviction = false;
   readonly #context: NodeContext;
   readonly #eviction: Eviction;
   /** The growth of the largest write that is waiting for eviction, and the time until which it is expected to return. */
@@ -52,7 +56,7 @@ export class Quotas implements LedgerSums {
     this.#context = context;
     this.#eviction = eviction;
     this.usage = new QuotaUsage(context, new PrefixMatcher(names));
-    this.limits = Float64Array.from(policies, ({ quotaBytes }) => quotaBytes);
+    this.limits = new Float64Array(names.length);
     this.evictedKeys = continued(previous?.evictedKeys);
     this.rejectedWrites = continued(previous?.rejectedWrites);
     this.pendingBytes = new Float64Array(names.length);
@@ -60,6 +64,26 @@ export class Quotas implements LedgerSums {
     this.#demandUntilMs = new Float64Array(names.length);
     this.#relievedAtMs = new Float64Array(names.length).fill(context.nowMs);
     this.#rejectedAtMs = new Float64Array(names.length).fill(-Infinity);
+    this.update(policies);
+  }
+
+  /** Adopts the settings of `policies`, which must have the same prefixes as before. */
+  update(policies: readonly QuotaPolicy[]): void {
+    this.limits.set(policies.map(({ quotaBytes }) => quotaBytes));
+    this.#evictions = policies.map(({ eviction }) => eviction);
+    this.#hasOwnEviction = this.#evictions.some((eviction) => eviction !== undefined);
+  }
+
+  get evictsAny(): boolean {
+    return this.#hasOwnEviction || this.#eviction.isOn;
+  }
+
+  evicts(quota: number): boolean {
+    return this.#evictionOf(quota) !== 'none';
+  }
+
+  #evictionOf(quota: number): EvictionPolicy {
+    return this.#evictions[quota] ?? this.#context.clusterMap?.settings.eviction ?? 'none';
   }
 
   facts(): QuotaFacts[] {
@@ -67,6 +91,7 @@ export class Quotas implements LedgerSums {
     return this.usage.prefixes.names.map((prefix, quota) => ({
       prefix,
       quotaBytes: this.limits[quota] as number,
+      ...(this.evicts(quota) && { eviction: this.#evictionOf(quota) as 'lru' | 'ttl' }),
       usedBytes: Math.round(this.usage.usedBytes(quota)),
       unevictableBytes: Math.round(this.#unevictableBytes(quota)),
       evictedKeys: this.evictedKeys[quota] as number,
@@ -98,7 +123,7 @@ export class Quotas implements LedgerSums {
   fitsLater(quota: number, growth: WriteGrowth, otherBytes: number): boolean {
     const bytes = growth.net[quota] as number;
     if (bytes <= 0) return true;
-    const isEvicting = this.#eviction.isOn;
+    const isEvicting = this.evicts(quota);
     const neededBytes = otherBytes + bytes + (isEvicting ? (growth.replacedEvictable[quota] as number) : 0);
     const remainingBytesMax = limitFor(this.limits[quota] as number, growth) - neededBytes;
     if (this.#unevictableBytes(quota) > remainingBytesMax) return false;
@@ -143,7 +168,7 @@ export class Quotas implements LedgerSums {
   }
 
   #unevictableBytes(quota: number): number {
-    return this.usage.usedBytes(quota) - (this.#eviction.isOn ? this.usage.evictableBytes(quota) : 0);
+    return this.usage.usedBytes(quota) - (this.evicts(quota) ? this.usage.evictableBytes(quota) : 0);
   }
 
   #evictableOnPrimaries(quota: number): number {
@@ -183,7 +208,7 @@ export class Quotas implements LedgerSums {
       const fraction = Math.min(wanted, ROUND_KEYS_MAX / tooFull / ready.reduce((sum, one) => sum + countIn(one), 0));
       for (const partition of ready) {
         if (countIn(partition) === 0) continue;
-        const order = uses.isOn ? uses.orderOf(partition.state.keys) : null;
+        const order = this.#evictionOf(quota) === 'lru' ? uses.orderOf(partition.state.keys) : null;
         evictFraction(partition, this.#ledgerOf(partition), quota, fraction, order, random);
       }
     }
@@ -195,6 +220,7 @@ export class Quotas implements LedgerSums {
   }
 
   #fractionToEvict(quota: number): number {
+    if (!this.evicts(quota)) return 0;
     const limit = this.limits[quota] as number;
     const demandBytes = this.#activeDemandBytes(quota);
     const excessBytes = this.usage.usedBytes(quota) - Math.min(this.#defaultLevel(quota), limit - demandBytes);

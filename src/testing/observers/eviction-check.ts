@@ -2,7 +2,8 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { evictsKeys } from '../../base/eviction-policy.ts';
-import { ELECTION_PREFIX, KEEP_SUFFIX } from '../../base/protected-keys.ts';
+import { ELECTION_PREFIX, KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { UseOrder } from '../../node/eviction/use-order.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
@@ -27,24 +28,30 @@ export function protectedKeyOf(keys: PartitionState['keys'], log: ReplicationLog
 }
 
 /**
- * Returns what is wrong with the eviction entry that `partition` has just appended at `position`, or null if `policy`
- * selects its key next. A quota selects from a sample of its own keys, so with `isForQuota` any order is valid (Q8).
+ * Returns what is wrong with the eviction entry that `partition` has just appended at `position`, or null if the
+ * eviction policy selects its key next. A quota selects from a sample of its own keys, so with `isForQuota` any order is
+ * valid (Q8).
  */
 export function faultOfEviction(
   partition: PartitionPrimary,
   position: number,
-  policy: string | undefined,
+  clusterMap: ClusterMap | null,
   isForQuota: boolean,
 ): string | null {
   const { state, log, expiry } = partition;
   const { keys } = state;
-  if (!evictsKeys(policy)) return 'appended an eviction while eviction was off';
   const bytes = keyOf(log, position);
   const key = decoder.decode(bytes);
+  const owner = key.startsWith(SCHEDULE_INDEX_PREFIX) ? key.slice(SCHEDULE_INDEX_PREFIX.length) : key;
+  const quota = clusterMap?.policies?.findLast(({ prefix, quotaBytes }) => quotaBytes && owner.startsWith(prefix));
+  const policy = (isForQuota ? quota?.eviction : undefined) ?? clusterMap?.settings.eviction;
+  if (!evictsKeys(policy)) return `selected ${key} for eviction while eviction was off for it`;
   if (protectedKeyOf(keys, log, position) !== null) return `selected the protected key ${key} for eviction`;
+  const tracksCache = clusterMap?.policies?.some(({ eviction }) => eviction === 'lru') ?? false;
+  if (keys.uses !== null && clusterMap?.settings.eviction !== 'lru' && !tracksCache) return 'tracks uses needlessly';
   if (isForQuota) return null;
-  const order = keys.uses instanceof UseOrder ? keys.uses : null;
-  if ((order !== null) !== (policy === 'lru')) return `tracks the wrong order for eviction=${policy}`;
+  const order = policy === 'lru' && keys.uses instanceof UseOrder ? keys.uses : null;
+  if (order === null && policy === 'lru') return 'tracks no order for eviction=lru';
   const rankOf = (slot: number): number => (order === null ? keys.deadlineMs(slot) : -order.idleMs(slot));
   const rank = rankOf(keys.find(bytes, 0, bytes.length));
   for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1))

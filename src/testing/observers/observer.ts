@@ -189,7 +189,7 @@ export class Observer {
   #checkEviction(seat: Seat, node: Node, partition: PartitionPrimary, position: number): void {
     const key = evictedKeyOf(partition.log, position);
     const isForQuota = this.isQuotaEviction?.(node, key) ?? false;
-    const fault = faultOfEviction(partition, position, node.clusterMap?.settings.eviction, isForQuota);
+    const fault = faultOfEviction(partition, position, node.clusterMap, isForQuota);
     if (fault !== null) this.#fail('C33', `partition ${partition.id}: ${seat.host} ${fault}`);
     this.onEviction?.(key, isForQuota);
   }

@@ -9,6 +9,7 @@ import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
 import { fillQuota, MIB, nodeWithQuotas } from '../../helpers/quotas.ts';
 import { PASSWORD } from '../../helpers/users.ts';
+import { contentOf, markTime, nodeWithHistory } from '../history/support.ts';
 
 test.serial('policy set changes and removes a quota, and needs --force below the current use', async (t) => {
   t.timeout(120_000);
@@ -28,13 +29,17 @@ test.serial('policy set changes and removes a quota, and needs --force below the
   t.regex(stdout, /^"\\u001b\[2J\\n\*" +2\.0 MiB +0 B /m);
   t.is((await run('set', '', 'quota=off')).code, 0);
   t.like(JSON.parse((await run('ls', '--output', 'ndjson')).stdout), { prefix: '\x1b[2J\n*', quotaBytes: 2 * MIB });
-  t.regex((await run('rm', 'c/')).stderr, /to remove a policy, run .* quota=off history=off/);
+  t.regex((await run('rm', 'c/')).stderr, /to remove a policy, run .* quota=off history=inherit/);
   t.regex((await run('set', '{c}/', 'history=3', 'history-ttl=5000')).stderr, /a duration with a unit/);
   t.is((await run('set', '{c}/', 'history=3')).stderr, '');
   t.regex((await run('ls')).stdout, /last 3, for 30d$/m);
   t.regex((await run('set', 'c/', 'history=3')).stderr, /matches other keys than '\{c\}\/'/);
   t.regex((await run('set', '{c}/', 'history=4')).stderr, /--at cannot reach back beyond this change/);
   t.regex((await run('set', '{c}/', 'history=off')).stderr, /remain until they expire/);
+  t.like(await run('set', 'c/', 'eviction=lru'), { code: 2, stdout: '' });
+  t.is((await run('set', 'c/', 'quota=1M', 'eviction=lru')).code, 0);
+  t.is((await run('set', 'c/x/', 'history=off')).code, 0);
+  t.regex((await run('ls')).stdout, /EVICTION +HISTORY$.*^"c\/" .* lru +last 3, for 30d\n"c\/x\/" [ -]+ off$/ms);
 });
 
 test.serial('policy load restores the output of ls, and changes nothing if the file is invalid', async (t) => {
@@ -43,7 +48,8 @@ test.serial('policy load restores the output of ls, and changes nothing if the f
   await using from = await connect(source.address);
   await using to = await connect(target.address);
   await from.admin().setPolicy('', { quotaBytes: MIB });
-  await from.admin().setPolicy('shop/', { quotaBytes: 2 * MIB });
+  await from.admin().setPolicy('shop/', { quotaBytes: 2 * MIB, eviction: 'lru', history: 3 });
+  await from.admin().setPolicy('shop/tokens/', { history: 'off' });
   const { stdout: saved } = await keyval(t, source.address, ['policy', 'ls', '--output', 'json']);
   const load = (input: string) => keyval(t, target.address, ['policy', 'load', '-'], { input });
   t.regex(
@@ -65,14 +71,33 @@ test.serial('policy load restores the output of ls, and changes nothing if the f
   await fillQuota(to, 'shop/', 150);
   const file = join(folderFor(t), 'policies.json');
   writeFileSync(file, saved);
-  t.like(await keyval(t, target.address, ['policy', 'load', file]), { code: 0, stdout: 'loaded 2 policies\n' });
+  t.like(await keyval(t, target.address, ['policy', 'load', file]), { code: 0, stdout: 'loaded 3 policies\n' });
   t.like(await to.admin().policies(), [
     { prefix: '', quotaBytes: MIB },
-    { prefix: 'shop/', quotaBytes: 2 * MIB },
+    { prefix: 'shop/', quotaBytes: 2 * MIB, eviction: 'lru', history: 3 },
+    { prefix: 'shop/tokens/', history: 'off' },
   ]);
   const tooLow = JSON.stringify({ policies: [{ prefix: 'shop/', quotaBytes: MIB }] });
   t.regex((await load(tooLow)).stderr, /force.*stopped at 'shop\/' after 0 of 1 policy/);
 });
+
+test.serial(
+  'history and rollback leave exempt keys out, and do not trust the time of a former exemption',
+  async (t) => {
+    const { kv, run } = await nodeWithHistory(t);
+    await kv.put('config/tokens/old', 'saved');
+    const at = await markTime();
+    await kv.put('config/tokens/old', 'second');
+    await kv.admin().setPolicy('config/tokens/', { history: 'off' });
+    for (const key of ['config/tokens/old', 'config/tokens/new', 'config/flag']) await kv.put(key, 'bad');
+    t.like(await run(`rollback config/tokens/old --at ${at}`), { code: 3 });
+    t.like(await run('history config/tokens/new'), { code: 3 });
+    t.regex((await run(`rollback --prefix config/ --at ${at}`)).stdout, /restored 0 keys and deleted 1 key/);
+    t.deepEqual(await contentOf(kv), { 'config/tokens/old': 'bad', 'config/tokens/new': 'bad' });
+    await kv.admin().setPolicy('config/tokens/', { history: 'inherit' });
+    t.regex((await run(`rollback --prefix config/tokens/ --at ${at}`)).stderr, /KV_USAGE.*complete only since/);
+  },
+);
 
 test.serial('status, usage and policy ls show the quotas that the user may read, and exit with 0', async (t) => {
   const { address } = await nodeWithQuotas(t);

@@ -79,3 +79,20 @@ scenario('new records follow an imported one with a higher revision and a later 
     ['d', 'c', 'b', 'a'].map((value) => [value, 0xf00000000000]),
   );
 });
+
+scenario('history=off exempts a prefix from an enclosing history, until history=inherit', {}, async (t, c) => {
+  const admin = c.client.admin();
+  const savedAfterWrites = async (key: string): Promise<unknown[]> => {
+    await c.client.put(key, 'secret');
+    await c.client.delete(key);
+    return savedValues(c.client, key);
+  };
+  await admin.setPolicy('app/tokens/', { history: 'off' });
+  t.deepEqual(await admin.policies(), []);
+  for (const prefix of ['app/', 'app/tokens/public/']) await admin.setPolicy(prefix, { history: 3 });
+  await admin.setPolicy('app/tokens/', { history: 'off' });
+  t.deepEqual(await savedAfterWrites('app/tokens/a'), []);
+  for (const key of ['app/a', 'app/tokens/public/a']) t.deepEqual(await savedAfterWrites(key), [null, 'secret']);
+  await admin.setPolicy('app/tokens/', { history: 'inherit' });
+  t.deepEqual(await savedAfterWrites('app/tokens/a'), [null, 'secret']);
+});

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client.ts';
 import { library, released } from '../../../tools/upgrade/versions.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
@@ -24,6 +25,43 @@ test.serial('a released client obeys a quota, and reads the status', async (t) =
   const puts = Array.from({ length: 2000 }, (_, at) => old.put(`a/first/${at}`, 'v'.repeat(16_000)));
   t.deepEqual(await countOutcomes(puts), { ok: 1043, KV_OUT_OF_MEMORY: 957 });
   t.like((await old.status()).nodes, [{ state: 'up', keys: 1043, memory: { state: 'ok', rejectedRequests: 0 } }]);
+});
+
+test.serial(
+  'history=off of a released client stores an exemption, and that client lists the new settings',
+  async (t) => {
+    const { kv, old } = await start(t);
+    await kv.admin().setPolicy('app/', { history: 3, quotaBytes: 2 ** 20, eviction: 'lru' });
+    await old.admin().setPolicy('app/tokens/', { history: 'off' });
+    t.like(await old.admin().policies(), [{ eviction: 'lru' }, { prefix: 'app/tokens/', history: 'off' }]);
+    await old.put('app/tokens/a', 'secret');
+    t.deepEqual(await savedValues(kv, 'app/tokens/a'), []);
+  },
+);
+
+test.serial('an exemption and eviction fail with KV_VERSION on a released node and under a hold', async (t) => {
+  t.timeout(120_000);
+  await using version = await released();
+  const old = await library(version);
+  await using oldNode = await old.startNode({ port: 0, logLevel: 'silent', data: 'none', new: true, partitions: 1 });
+  await oldNode.ready();
+  const held = await readyNode(t, { partitions: 1, holdVersion: 9 });
+  for (const [address, connectTo] of [
+    [oldNode.address, connect],
+    [held.address, connect],
+    [held.address, old.connect],
+  ] as const) {
+    await using kv = await connectTo(address, { timeoutMs: 60_000 });
+    const admin = kv.admin();
+    for (const prefix of ['app/', 'app/tokens/']) await admin.setPolicy(prefix, { history: 3 });
+    await t.throwsAsync(admin.setPolicy('app/tokens/', { history: 'off' }), { code: 'KV_VERSION' });
+    if (connectTo === connect) {
+      await t.throwsAsync(admin.setPolicy('app/', { quotaBytes: 2 ** 20, eviction: 'lru' }), { code: 'KV_VERSION' });
+      await admin.setPolicy('app/tokens/', { history: 'inherit' });
+    }
+    await admin.setPolicy('app/', { history: 'off' });
+    t.is((await admin.policies()).length, connectTo === connect ? 0 : 1);
+  }
 });
 
 test.serial(
