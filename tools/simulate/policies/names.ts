@@ -27,11 +27,12 @@ export function readRecordName(
   };
 }
 
-/** Returns the policy with the longest prefix of `key` among those that have `rule`. */
+/** Returns the policy with the longest prefix of `key` among those that have `rule`, unless it is an exemption. */
 export function policyOf(policies: readonly Policy[], rule: 'quotaBytes' | 'history', key: string): Policy | undefined {
-  return policies
+  const [longest] = policies
     .filter((policy) => policy[rule] !== undefined && key.startsWith(policy.prefix))
-    .sort((one, other) => other.prefix.length - one.prefix.length)[0];
+    .sort((one, other) => other.prefix.length - one.prefix.length);
+  return longest?.[rule] === 'off' ? undefined : longest;
 }
 
 /** Returns the policy against whose quota `key` counts. */

@@ -3,7 +3,7 @@
  * prefixes. Afterwards the operator widens the quotas and the tenants delete their keys, so that the remaining checks
  * can demand that every write succeeds.
  */
-import type { PolicyChange } from '../../../src/base/policies.ts';
+import { EVICTION_CHANGES, type PolicyChange } from '../../../src/base/policies.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
@@ -36,6 +36,8 @@ const NEIGHBORS = [
 ];
 const HISTORIES = [1, 1, 2, 3, 3, 12] as const;
 const HISTORY_TTLS_MS = [1000, 5000, 86_400_000, 86_400_000] as const;
+/** The editors write to this prefix, which lies inside another one with a history. */
+const EXEMPT_PREFIX = '{conf}/deep/';
 const SEPARATED_KEY = '{conf}/separated';
 /** If the policies were in force for less than this during the faults, the tenants continue for this long after them. */
 const ACTIVE_MS_MIN = 4000;
@@ -103,20 +105,29 @@ export class PolicyRun extends RunPart {
   /** Sets the plan's policies, and then changes one at random in each step. */
   #operator(side: SideClient): Step {
     const { random } = side;
-    const { tight, recorded } = this.#plan;
+    const { tight, recorded, eviction } = this.#plan;
     const drawHistory = (): PolicyChange => ({
       history: pick(random, HISTORIES),
       historyTtlMs: pick(random, HISTORY_TTLS_MS),
     });
     const initial: Change[] = tight.map((prefix) => [prefix, { quotaBytes: MIB }]);
     for (const prefix of recorded) if (chance(random, 0.7)) initial.push([prefix, drawHistory()]);
+    // In a nested plan, the inner quota starts without eviction, and must not lose keys to the outer one.
+    if (eviction !== 'inherit') initial.push([tight[0] as string, { quotaBytes: MIB, eviction }]);
+    if (recorded.length > 0 && chance(random, 0.5)) initial.push([EXEMPT_PREFIX, { history: 'off' }]);
     const ofQuotas: (() => Change)[] = [
       () => [pick(random, tight), { quotaBytes: pick(random, TIGHT_QUOTAS) }],
       () => [pick(random, WIDE_PREFIXES), { quotaBytes: chance(random, 0.6) ? WIDE_BYTES : 'off' }],
     ];
+    if (eviction !== 'inherit')
+      ofQuotas.push(() => [
+        pick(random, tight),
+        { quotaBytes: MIB, eviction: pick(random, [eviction, ...EVICTION_CHANGES]) },
+      ]);
     const ofHistories: (() => Change)[] = [
       () => [pick(random, recorded), drawHistory()],
-      () => [pick(random, recorded), { history: pick(random, [...HISTORIES, 'off', 'off']) }],
+      () => [pick(random, recorded), { history: pick(random, [...HISTORIES, 'off', 'inherit']) }],
+      () => [EXEMPT_PREFIX, { history: pick(random, ['off', 'off', 'inherit']) }],
     ];
     const choices = [...(tight.length > 0 ? ofQuotas : []), ...(recorded.length > 0 ? ofHistories : [])];
     return async () => {
@@ -127,11 +138,19 @@ export class PolicyRun extends RunPart {
     };
   }
 
-  /** Resolves to true if the change was acknowledged. */
+  /** Resolves to true if the change was acknowledged, or needs a later cluster version. */
   async #change(side: SideClient, [prefix, change]: Change): Promise<boolean> {
     this.world.trace.line(side.name, `sets the policy of '${prefix}' to ${JSON.stringify(change)}`);
-    const result = await side.attempt('policy', side.client.admin().setPolicy(prefix, change, { force: true }));
-    if (result instanceof KeyvalError) return false;
+    const mayNeedUpgrade = change.eviction !== undefined || change.history === 'off';
+    const request = side.client
+      .admin()
+      .setPolicy(prefix, change, { force: true })
+      .catch((error: KeyvalError) => {
+        if (error.code === 'KV_VERSION' && mayNeedUpgrade) return null;
+        throw error;
+      });
+    const result = await side.attempt('policy', request);
+    if (result === null || result instanceof KeyvalError) return result === null;
     this.counters.count('policyChanges');
     this.#firstChangeAtMs ??= this.world.nowMs;
     return true;

@@ -7,6 +7,8 @@ export interface PolicyPlan {
   readonly tight: readonly string[];
   /** The share of their keys that have a TTL, and so can be evicted. */
   readonly cacheShare: number;
+  /** The setting `eviction` that their policies have at times, from cluster version 10. */
+  readonly eviction: 'inherit' | 'lru' | 'ttl';
   /** The prefixes that have a history at times. */
   readonly recorded: readonly string[];
   /** Those of them that a tenant edits. The ordinary workload writes to the others. */
@@ -32,7 +34,8 @@ const WORKLOAD = ['{k', '{e', '{n', '{v', 'co/'] as const;
 export function drawPolicies(draws: Draws, settings: ClusterSettings, isDrill: boolean): PolicyPlan | null {
   const kind = draws.pick('policies', [...times(3, ['none']), 'quotas', 'quotas', 'history', 'both']);
   if (kind === 'none') return null;
-  const quotas = kind === 'history' ? { tight: [], cacheShare: 0 } : drawQuotas(draws, isDrill);
+  const quotas =
+    kind === 'history' ? ({ tight: [], cacheShare: 0, eviction: 'inherit' } as const) : drawQuotas(draws, isDrill);
   if (kind === 'quotas') return { ...quotas, recorded: [], edited: [] };
   // On a full node, records may make a delete fail, and the checks of full clusters rely on deletes.
   const hasWorkload = settings.memoryBytesMax === 0 && draws.pick('history-of-workload', [false, true, true]);
@@ -42,5 +45,9 @@ export function drawPolicies(draws: Draws, settings: ClusterSettings, isDrill: b
 
 function drawQuotas(draws: Draws, isDrill: boolean): Omit<PolicyPlan, 'recorded' | 'edited'> {
   const shape = draws.pick('quota-prefixes', ['tagged', 'untagged', 'nested', ...times(isDrill ? 0 : 1, ['empty'])]);
-  return { tight: TIGHT[shape], cacheShare: CACHE_SHARES[draws.pick('quota-keys', ['cache', 'mixed', 'permanent'])] };
+  return {
+    tight: TIGHT[shape],
+    cacheShare: CACHE_SHARES[draws.pick('quota-keys', ['cache', 'mixed', 'permanent'])],
+    eviction: draws.pick('quota-eviction', ['inherit', 'inherit', 'lru', 'lru', 'ttl']),
+  };
 }

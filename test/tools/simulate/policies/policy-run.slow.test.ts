@@ -22,7 +22,13 @@ function optionsOf(set: Choices): RunOptions {
 }
 
 test.serial('a flood of permanent keys meets rejections, and nothing is evicted', async (t) => {
-  const set = { policies: 'quotas', 'quota-prefixes': 'nested', 'quota-keys': 'permanent', eviction: 'none' };
+  const set = {
+    policies: 'quotas',
+    'quota-prefixes': 'nested',
+    'quota-keys': 'permanent',
+    eviction: 'none',
+    'quota-eviction': 'inherit',
+  };
   const { breach, counters } = await runScenario(optionsOf(set));
   t.is(breach, null);
   t.true(counters.happened.quotaRejections > 0);
@@ -32,6 +38,19 @@ test.serial('a flood of permanent keys meets rejections, and nothing is evicted'
 
 test.serial('a flood of a cache makes its quota evict', async (t) => {
   const set = { policies: 'quotas', 'quota-prefixes': 'tagged', 'quota-keys': 'cache', eviction: 'lru' };
+  const { breach, counters } = await runScenario(optionsOf(set));
+  t.is(breach, null);
+  t.true(counters.happened.quotaEvictions > 0);
+});
+
+test.serial('a quota with its own eviction evicts in a cluster without eviction', async (t) => {
+  const set = {
+    policies: 'quotas',
+    'quota-prefixes': 'nested',
+    'quota-keys': 'cache',
+    'quota-eviction': 'lru',
+    eviction: 'none',
+  };
   const { breach, counters } = await runScenario(optionsOf(set));
   t.is(breach, null);
   t.true(counters.happened.quotaEvictions > 0);
