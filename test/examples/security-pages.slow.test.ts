@@ -97,9 +97,8 @@ needs('curl', 'openssl', 'redis-tools').serial(
   'production.md starts a cluster that its users reach over TLS, and on which its operator can follow the manual',
   async (t) => {
     t.timeout(300_000);
-    const [credentials = '', config = '', start = '', quotas = '', check = '', client = '', ...others] = codeBlocks(
-      'docs/operations/production.md',
-    ).map(({ code }) => code.replaceAll('10.0.0.', '127.0.0.'));
+    const [credentials = '', config = '', start = '', quotas = '', check = '', client = '', cache = '', ...others] =
+      codeBlocks('docs/operations/production.md').map(({ code }) => code.replaceAll('10.0.0.', '127.0.0.'));
     t.deepEqual(others, []);
     const cwd = mkdtempSync(join(installation, 'production-'));
     await runScript(credentials, cwd);
@@ -132,6 +131,11 @@ needs('curl', 'openssl', 'redis-tools').serial(
 
     writeFileSync(join(cwd, 'client.ts'), withPort(client));
     t.is(stripVTControlCharacters(await runScript('node client.ts', cwd)), '1n\n');
+    const setPage = cache.replace('6234', `${TLS_PORT}`).trim();
+    t.is(await runScript(setPage, cwd), 'OK\n');
+    const asOps = withPort(quotas.slice(0, quotas.indexOf('&&')));
+    t.regex(await runScript(`${asOps} && keyval policy ls)`, cwd), /^"redis\/\{db1\}\/" .* lru$/m);
+    t.is(await runScript(setPage.replace(/ set .*/, ' del page:home'), cwd), '1\n');
 
     const production: Production = { shell: shellOptions(cwd), port: TLS_PORT };
     await undoMistakes(t, production);

@@ -20,11 +20,13 @@ test('parseChange names the cause of each invalid input', (t) => {
     [['a/'], /missing NAME=VALUE/],
     [['a/', '1G'], /expected NAME=VALUE, got '1G'/],
     [['a/', 'qouta=1G'], /unknown setting 'qouta'; did you mean quota\?/],
-    [['a/', 'constructor=1'], /expected one of quota, history, history-ttl/],
+    [['a/', 'constructor=1'], /expected one of quota, eviction, history, history-ttl/],
     [['a/', 'quota='], /quota must be a size/],
     [['a/', 'quota=-1G'], /quota must be a size .* got '-1G'/],
     [['a/', 'quota=1G', 'quota=2G'], /only once/],
     [['a/', 'quota=0'], /at least/],
+    [['a/', 'eviction=none'], /eviction must be lru, ttl or inherit/],
+    [['a/', 'history=inherit', 'history-ttl=1d'], /cannot have a TTL/],
     [['a/', 'history=1.5'], /history must be a number/],
     [['a/', 'history=101'], /100/],
     [['a/', 'history-ttl=off'], /history-ttl must be a duration/],
@@ -53,6 +55,8 @@ test('parsePolicyFile gives the position and the cause of each error', (t) => {
     [second('{"prefix":"b/","quota":1}'), /^p\.json:2:\d+: the field "quota" is unknown; a policy must be an object/],
     [second('{"prefix":"b/","quotaBytes":"1G"}'), /^p\.json:2:29: "quotaBytes" must be a number/],
     [second('{"prefix":"b/","quotaBytes":5}'), /^p\.json:2:1: .*at least/],
+    [second('{"prefix":"b/","eviction":"lru"}'), /requires "quotaBytes"/],
+    [second('{"prefix":"b/","history":"inherit"}'), /must be a number or "off"/],
     [second('{"prefix":"b/"}'), /^p\.json:2:1: .*is empty/],
     [second('{"prefix":"b/","historyTtlMs":5000}'), /requires "history"/],
     [second(`{"prefix":"a/","quotaBytes":${MIB}}`), /^p\.json:2:1: the prefix 'a\/' appears twice/],
@@ -61,9 +65,11 @@ test('parsePolicyFile gives the position and the cause of each error', (t) => {
 });
 
 test('examples/policies.json has the quotas of the production configuration', (t) => {
-  const commands = readFileSync('docs/operations/production.md', 'utf8').matchAll(/policy set '(.*)' (quota=\w+)/g);
+  const commands = readFileSync('docs/operations/production.md', 'utf8').matchAll(
+    /policy set '(.*)' (quota=\w+)(?: (eviction=\w+))?/g,
+  );
   t.deepEqual(
     parsePolicyFile(readFileSync('examples/policies.json', 'utf8'), ''),
-    [...commands].map((match) => parseChange(match.slice(1))),
+    [...commands].map((match) => parseChange(match.slice(1).filter((operand) => operand !== undefined))),
   );
 });
