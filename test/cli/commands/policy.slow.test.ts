@@ -39,7 +39,7 @@ test.serial('policy set changes and removes a quota, and needs --force below the
   t.like(await run('set', 'c/', 'eviction=lru'), { code: 2, stdout: '' });
   t.is((await run('set', 'c/', 'quota=1M', 'eviction=lru')).code, 0);
   t.is((await run('set', 'c/x/', 'history=off')).code, 0);
-  t.regex((await run('ls')).stdout, /EVICTION +HISTORY$.*^"c\/" .* lru +last 3, for 30d\n"c\/x\/" [ -]+ off$/ms);
+  t.regex((await run('ls')).stdout, /^"c\/" [^\n]* lru$.*^"c\/x\/" +off$/ms);
 });
 
 test.serial('policy load restores the output of ls, and changes nothing if the file is invalid', async (t) => {
