@@ -124,7 +124,7 @@ test('nginx passes on the 429 of a full quota, and does not try another node', a
 test('requests get 503 while all nodes are down, and succeed as soon as a node is back', async (t) => {
   const ports = [await reservePort(), await reservePort(), await reservePort()];
   const ask = httpOf((await startNginx(t, { upstreams: ports.map((port) => `127.0.0.1:${port}`) })).address);
-  const lines = ['PUT /kv/a', 'GET /kv/a', 'DELETE /kv/a', 'DELETE /kv/a/'];
+  const lines = ['PUT /kv/a', 'GET /kv/a', 'DELETE /kv/a', 'DELETE /kv/a/?all'];
   const unavailable = { status: 503, headers: { 'retry-after': '1' }, json: { outcome: 'not-done' } };
   for (const line of lines) t.like(await ask(line), unavailable, line);
   await readyNode(t, { port: ports[2] as number });

@@ -29,6 +29,8 @@ const OPTIONS_OF_TO = ['if-revision', ...Object.keys(fenceOptions)];
 const OPTIONS_OF_AT = ['prefix', 'dry-run', 'force'];
 /** A time that was copied from a history can be this far ahead of the local clock. */
 const CLOCK_SKEW_MS_MAX = 60_000;
+/** The most keys with a TTL that a rollback names, because a prefix can have any number of locks and sessions. */
+const NAMED_MAX = 20;
 
 const MEMORY_ADVICE = 'raise the limit and repeat the rollback, but do not purge the versions that it has to restore';
 
@@ -133,12 +135,14 @@ async function restoreTime(
   format: Format,
 ): Promise<void> {
   const [at, startedAt] = [exactTimeText(plan.atMs), exactTimeText(Date.now() - 1)];
-  const counts = { restore: 0, delete: 0, skip: 0, unchanged: 0, unrecorded: 0 };
+  const counts = { restore: 0, delete: 0, skip: 0, unchanged: 0, unrecorded: 0, temporary: 0 };
+  const temporaryKeys: string[] = [];
   async function* changes(): AsyncGenerator<Step> {
     for await (const step of new TimedRollback(client, plan).run(listKeys(client, selection))) {
       counts[step.action] += 1;
       if (step.action === 'skip') note(`skipped '${oneLine(step.key)}': ${SKIP_REASONS[step.reason]}`);
-      if (plan.isDryRun && step.action !== 'unchanged' && step.action !== 'unrecorded') yield step;
+      if (step.action === 'temporary' && temporaryKeys.length < NAMED_MAX) temporaryKeys.push(`'${oneLine(step.key)}'`);
+      if (plan.isDryRun && ['restore', 'delete', 'skip'].includes(step.action)) yield step;
     }
   }
   if (plan.isDryRun) await printItems(changes(), format, STEP_FORMATS);
@@ -149,9 +153,15 @@ async function restoreTime(
       throw withState(error, `some keys may have been rolled back to --at ${at}; ${advice}`);
     });
   }
-  const { restore: restored, delete: deleted, skip: skipped, unrecorded } = counts;
+  const { restore: restored, delete: deleted, skip: skipped, unrecorded, temporary } = counts;
   if (Object.values(counts).every((count) => count === 0)) note(noMatchText(selection, 'key or version'));
-  if (unrecorded > 0) note(`the rollback ignores ${counted(unrecorded, 'key')} with a TTL or without a history`);
+  if (unrecorded > 0) note(`the rollback ignores ${counted(unrecorded, 'key')} without a history`);
+  if (temporary > 0) {
+    const names = `${temporaryKeys.join(', ')}${temporary > NAMED_MAX ? ', …' : ''}`;
+    note(
+      `the rollback leaves ${counted(temporary, 'key')} with a TTL, whose changes the history does not record: ${names}`,
+    );
+  }
   const [restoredText, deletedText] = [counted(restored, 'key'), counted(deleted, 'key')];
   if (plan.isDryRun) note(`nothing was written; --at ${at} restores ${restoredText} and deletes ${deletedText}`);
   else {

@@ -120,6 +120,13 @@ function faultToleranceText(best: StatusAnswer | null): string {
   return `\ncommander ${node.commander}; ${tolerance}`;
 }
 
+/** Explains why the other nodes are the primary of nothing, which would otherwise look like a failure. */
+function layoutText(up: readonly UpNode[], best: StatusAnswer | null): string {
+  const hasOnePrimary = up.length > 1 && up.some(({ partitions }) => partitions.primary === partitions.total);
+  const isIntended = hasOnePrimary && best?.cluster?.settings.primaries === 'together';
+  return isIntended ? 'one node is the primary of all partitions, as the setting primaries=together intends' : '';
+}
+
 /** Formats the output of `keyval status` in lines of at most `width` characters. */
 export function statusText(
   found: ClusterStatus,
@@ -140,11 +147,12 @@ export function statusText(
     headline,
     endpoints === null ? '' : endpointLines(endpoints, found).join('\n'),
     nodes,
+    layoutText(up, best),
     quotaTable(quotasOfNodes(up), width),
     up.flatMap(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),
-    schedules === null ? '' : schedulesText(schedules),
+    schedules === null || best?.cluster === null ? '' : schedulesText(schedules),
     up.flatMap(storeOf).join('\n'),
     warningsText({ summary: best?.cluster ?? null, nodes: up }),
   ];
@@ -189,7 +197,7 @@ function memoryText({ memory }: NodeFacts): string {
 }
 
 /**
- * Returns a line with the statistics of a node's bulk tasks, or no line if it has had none. Tasks that ran on the main
+ * Returns a line with the statistics of a node's bulk tasks, or no line if none has needed a worker thread. Tasks that ran on the main
  * thread are counted but not timed.
  */
 function workersOf({ endpoint, workers }: UpNode): string[] {
@@ -197,7 +205,7 @@ function workersOf({ endpoint, workers }: UpNode): string[] {
   const parts = [
     tasks > 0 && `${counted(tasks, 'bulk task')} on up to ${counted(threadsMax, 'worker thread')}`,
     tasks > 0 && `waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`,
-    inline > 0 && `${counted(inline, 'bulk task')} on the main thread`,
+    tasks > 0 && inline > 0 && `${counted(inline, 'bulk task')} on the main thread`,
     queued > 0 && `${counted(queued, 'bulk task')} queued`,
     failed > 0 && `${counted(failed, 'bulk task')} failed`,
     refused > 0 && `${counted(refused, 'bulk task')} rejected`,

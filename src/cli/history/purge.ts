@@ -13,6 +13,7 @@ import { noMatchText, type Selection, withState } from './selection.ts';
 /** How long a node may make no progress by default. A backup in `behind` mode stores a delete only after 5 s. */
 const PATIENCE_MS = 15_000;
 const SLOW_MS = 10_000;
+const NOT_REQUESTED = 'the cluster has not recorded the request';
 
 export async function purge(client: BytesClient, selection: Selection, format: Format, values: Values): Promise<void> {
   const isDryRun = values.flag('dry-run');
@@ -80,15 +81,20 @@ async function erase(client: BytesClient, patienceMs: number): Promise<Outcome> 
     ...(result instanceof Error ? [] : result.flatMap(({ node, files }) => files.map((file) => ({ node, file })))),
   ];
   const hasNoStore = nodes.some((one) => one.state === 'up' && one.store === undefined && one.partitions.primary > 0);
-  if (database !== undefined || hasNoStore) return { unconfirmed: [], left, failure: null };
+  const usesSqlite = database === undefined && !hasNoStore;
   if (result instanceof Error) {
-    const holders = nodes.filter((one) => one.state === 'down' || one.keptIn === 'store');
-    const unconfirmed = holders.map(({ endpoint }) => ({ node: endpoint, reason: 'the request has failed' }));
-    return { unconfirmed, left, failure: requestErrorOf(result) };
+    const holders = usesSqlite ? nodes.filter((one) => one.state === 'down' || one.keptIn === 'store') : [];
+    const unconfirmed = holders.map(({ endpoint }) => ({ node: endpoint, reason: NOT_REQUESTED }));
+    return { unconfirmed, left, failure: usesSqlite ? requestErrorOf(result) : null };
   }
   const unconfirmed = result.flatMap(({ node, reason }) => (reason === null ? [] : [{ node, reason }]));
+  if (!usesSqlite) return { unconfirmed, left, failure: null };
   const text = `the versions are deleted, but may remain in the files of ${counted(unconfirmed.length, 'node')}; each node erases them when it can, and repeating the command confirms that`;
-  return { unconfirmed, left, failure: unconfirmed.length === 0 ? null : new KeyvalError('KV_AMBIGUOUS', text) };
+  if (unconfirmed.length > 0) return { unconfirmed, left, failure: new KeyvalError('KV_AMBIGUOUS', text) };
+  note(
+    `${counted(result.length, 'node has', 'nodes have')} erased the deleted values; the current value of a key remains`,
+  );
+  return { unconfirmed, left, failure: null };
 }
 
 function requestErrorOf(cause: KeyvalError): KeyvalError {

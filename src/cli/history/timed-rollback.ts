@@ -26,9 +26,9 @@ export const SKIP_REASONS = {
     'it was absent or had a TTL, and a version in the format of 0.5.0 does not say which; --force deletes it',
 } as const;
 
-/** What happens to a key. `unrecorded` leaves a key alone whose present value no history covers. */
+/** What happens to a key. `unrecorded` leaves a key alone that has no history, and `temporary` one that has a TTL. */
 export type Step = { readonly key: Uint8Array } & (
-  | { readonly action: 'unchanged' | 'unrecorded' }
+  | { readonly action: 'unchanged' | 'unrecorded' | 'temporary' }
   | { readonly action: 'restore' | 'delete'; readonly revision: bigint }
   | { readonly action: 'skip'; readonly reason: keyof typeof SKIP_REASONS }
 );
@@ -87,7 +87,7 @@ export class TimedRollback {
     const record = records.find(({ timeMs }) => timeMs > atMs);
     if (record !== undefined && !(await this.#reachesBack(listed, record, policy.history)))
       return { key, action: 'skip', reason: 'truncated' };
-    if ((isExpiring || isEphemeral) && (record?.revision ?? 0n) === 0n) return { key, action: 'unrecorded' };
+    if ((isExpiring || isEphemeral) && (record?.revision ?? 0n) === 0n) return { key, action: 'temporary' };
     if (record?.revision === 0n && !overwritesExpiring) {
       const absence = await this.#readAbsence(record);
       if (absence === null) return { key, action: 'skip', reason: 'changed' };
@@ -104,7 +104,7 @@ export class TimedRollback {
       const { code } = error as KeyvalError;
       if (code === 'KV_CONFLICT') return { key, action: 'skip', reason: 'changed' };
       if (code !== 'KV_FENCED') throw error;
-      return record.revision === 0n ? { key, action: 'unrecorded' } : { key, action: 'skip', reason: 'ephemeral' };
+      return record.revision === 0n ? { key, action: 'temporary' } : { key, action: 'skip', reason: 'ephemeral' };
     }
   }
 

@@ -343,7 +343,8 @@ function setupWarnings({ summary, nodes, versions }: ClusterReports): WarningDoc
 function durabilityWarnings(reports: ClusterReports): WarningDocument[] {
   const { summary } = reports;
   const found: WarningDocument[] = [];
-  const dataReports = dataNodesOf(reports);
+  // A node does not know the cluster's store until it has joined.
+  const dataReports = dataNodesOf(reports).filter(({ isJoining }) => !isJoining);
   const reasons = [...new Set(dataReports.flatMap(({ notDurableBecause }) => notDurableBecause ?? []))];
   const why = reasons.map(toSentence).join(' ');
   if (dataReports.length > 0 && dataReports.every(({ store }) => store === undefined)) {

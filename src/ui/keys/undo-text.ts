@@ -21,5 +21,5 @@ export function describeUndo(
   const saved = 'The history will save the current value';
   return quota && quota.unevictableBytes + bytes > quota.quotaBytes
     ? `${saved}, but the quota is too full to restore it. You can still download it.`
-    : `${saved}. Undoing this needs ${formatBytes(bytes)} of free memory, also within any quota.`;
+    : `${saved}. Undoing this needs at least ${formatBytes(bytes)} of free memory, also within any quota.`;
 }

@@ -126,7 +126,8 @@ test.serial('rollback --at reports the keys that it cannot restore safely, and e
     "skipped 'config/ephemeral': it is now ephemeral",
     "skipped 'config/had-ttl': it had a TTL at that time or later, and the history does not save such values; --force deletes it",
     "skipped 'config/overwritten': its value has a TTL and is therefore not in the history; --force overwrites it",
-    'the rollback ignores 3 keys with a TTL or without a history',
+    'the rollback ignores 1 key without a history',
+    "the rollback leaves 2 keys with a TTL, whose changes the history does not record: 'config/has-ttl', 'config/member'",
     'KV_CONFLICT: the rollback is incomplete: it skips 4 keys',
   ].map((line) => `keyval: ${line}\n`);
   const preview = await run(`rollback --prefix config/ --at ${at} --dry-run`);

@@ -108,6 +108,7 @@ test('status exits with 5 and explains why writes are rejected when a node is do
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 +down +-/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 is down: KV_\w+: /);
   t.regex(unwrapped(table.stdout), /\n127\.0\.0\.1:21300 is joining: waiting for 127\.0\.0\.2:21300 to connect/);
+  t.notRegex(table.stdout, /durable store|schedules/);
   t.is(json.code, 5);
   const { nodes } = JSON.parse(json.stdout);
   t.is(nodes.find(({ endpoint }: { endpoint: string }) => endpoint === missing).state, 'down');

@@ -221,6 +221,6 @@ test('a timed rollback restores the keys within their count, and gives no key a 
   const counts = new Map<string, number>();
   for (let number = 0; number < SEQUENCES; number += 1) await new Sequence(number, ...sites).run(t, counts);
   t.log(Object.fromEntries(counts));
-  const outcomes = ['delete', 'expiring', 'had-ttl', 'restore', 'truncated', 'unchanged', 'unrecorded', 'within count'];
+  const outcomes = ['delete', 'expiring', 'had-ttl', 'restore', 'temporary', 'truncated', 'unchanged', 'within count'];
   t.deepEqual([...counts.keys()].sort(), outcomes);
 });

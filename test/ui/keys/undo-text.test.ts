@@ -20,5 +20,6 @@ test('the quota with the longest matching prefix decides whether a restore would
     { prefix: 'a/b/', quotaBytes: 5000, unevictableBytes: 3000 },
   ];
   t.regex(describeUndo('a/k', VALUE, true, quotas), /the quota is too full to restore it/);
-  for (const key of ['a/b/k', 'other']) t.regex(describeUndo(key, VALUE, true, quotas), /Undoing this needs 1,000 B/);
+  for (const key of ['a/b/k', 'other'])
+    t.regex(describeUndo(key, VALUE, true, quotas), /Undoing this needs at least 1,000 B/);
 });
