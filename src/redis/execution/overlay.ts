@@ -59,6 +59,8 @@ export class Overlay {
    * deletes them without a check, and reports whether they existed (C53).
    */
   unchecked: Set<string> | null = null;
+  /** The keys whose creation has made an earlier commit of the same calls conflict. */
+  created: ReadonlySet<string> | null = null;
   /** True during a call whose reply can be corrected after the commit, because no write depends on it. */
   protected isRevisable = false;
   /** The total size of the values and messages that were written. */
@@ -281,9 +283,13 @@ export class Overlay {
   /** Deletes a key, and returns whether it existed. */
   delete(key: string): boolean {
     if (this.isRevisable && this.unchecked !== null && !this.used.has(key)) {
-      this.unchecked.add(key);
-      this.#change(key, DELETED);
-      return this.#snapshot.entryOf(key).revision !== 0n;
+      const wasRead = this.#snapshot.entryOf(key).revision !== 0n;
+      // A delete of an absent key aborts the blocks that watch it (C52), so it is avoided until creations cause conflicts.
+      if (wasRead || this.created?.has(key) || (this.created?.size ?? 0) > 1) {
+        this.unchecked.add(key);
+        this.#change(key, DELETED);
+        return wasRead;
+      }
     }
     const existed = this.counts(key);
     if (existed) this.#change(key, DELETED);

@@ -222,10 +222,12 @@ export class Transactions {
     let latest: Run | undefined;
     let hasMetExpiry = false;
     let reportsKeys = false;
+    let created: Set<string> | null = null;
     const startRun = (): Run => {
       latest = new Run(snapshot, this.#context.ports.clock);
       latest.revises = hasMetExpiry || reportsKeys;
       if (reportsKeys) latest.unchecked = new Set();
+      latest.created = created;
       return latest;
     };
     const { send } = parts;
@@ -242,7 +244,9 @@ export class Transactions {
     let readConflicts = 0;
     const onConflict = ({ failure }: Attempt): undefined => {
       this.#markContended(keys);
-      hasMetExpiry ||= this.#expiresSoon(snapshot.entryOf(failure.changedKey));
+      const changed = snapshot.entryOf(failure.changedKey);
+      hasMetExpiry ||= this.#expiresSoon(changed);
+      if (changed.revision === 0n) created = new Set(created).add(failure.changedKey);
       reportsKeys = this.isExact && (hasMetExpiry || units.some(hasPlainDelete));
       const isDivisible = units.length > 1 || units.every(({ isAtomic, effect }) => !isAtomic && effect === 'read');
       if (failure.writtenKeys !== null || !isDivisible) return;

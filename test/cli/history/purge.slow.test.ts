@@ -67,7 +67,7 @@ test.serial(
       { code, ...JSON.parse(stdout) },
       { code: 0, purged: 0, unconfirmed: [], left: left.map((name) => ({ file: join(data, name) })) },
     );
-    t.regex(stderr, /nodes have erased the deleted values; the current value of a key remains/);
+    t.regex(stderr, /1 node has erased the deleted values; the current value of a key remains/);
     t.regex(stderr, /has left .*rescued-1\.backup, which may contain the values/);
     t.deepEqual(filesWithSecret(data), left);
   },

@@ -79,6 +79,23 @@ scenario('EXEC commits after commands that have left a watched absent key alone'
   t.deepEqual(await block(other, []), []);
 });
 
+scenario('contended deletes of a watched key that stays absent abort no block', ROUND_TRIP_10_MS, async (t, c) => {
+  const [redis, other] = await connectBoth(c);
+  const commits = mock.method(Attempt.prototype, 'commit');
+  t.teardown(() => commits.mock.restore());
+  await redis.call('WATCH', 'k');
+  let isRunning = true;
+  const churn = async (): Promise<void> => {
+    for (; isRunning; await c.sleep(7)) void c.client.put('hot', '1');
+  };
+  const churning = churn();
+  for (let round = 0; round < 10; round += 1) await other.call('DEL', 'k', 'hot');
+  isRunning = false;
+  await churning;
+  t.true(commits.mock.callCount() > 10);
+  t.deepEqual(await block(redis, WRITE), ['+OK']);
+});
+
 scenario('WATCH appends no log entry', {}, async (t, c) => {
   const [redis] = await connectBoth(c);
   await redis.call('SET', 'out', 1);
@@ -220,7 +237,8 @@ scenario('deletes count what they remove while keys expire, are renewed and retu
     isRunning = false;
     await renewing;
     t.true(removed.length > 0 && removed.length < KEYS.length);
-    t.is(commits.mock.callCount(), 2);
+    // After the first conflict, only the first two keys that return can cause another one.
+    t.true(commits.mock.callCount() >= 2 && commits.mock.callCount() <= (check === checks[2] ? 2 : 4));
     await c.sleep(3000);
   }
 });
