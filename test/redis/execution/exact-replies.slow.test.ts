@@ -89,7 +89,7 @@ scenario('contended deletes of a watched key that stays absent abort no block', 
     for (; isRunning; await c.sleep(7)) void c.client.put('hot', '1');
   };
   const churning = churn();
-  for (let round = 0; round < 10; round += 1) await other.call('DEL', 'k', 'hot');
+  for (let round = 0; round < 10; round += 1) t.true(((await other.call('DEL', 'k', 'hot', 'hot')) as number) <= 1);
   isRunning = false;
   await churning;
   t.true(commits.mock.callCount() > 10);
