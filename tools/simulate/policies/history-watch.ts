@@ -8,6 +8,7 @@
  * - From cluster version 10, it retains another, equal states share a record, and a record of an absence names its kind.
  * - The times of a key's records never decrease.
  */
+import { crc32 } from 'node:zlib';
 import type { Policy } from '../../../src/base/policies.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import type { KeyTable } from '../../../src/keyspace/key-table.ts';
@@ -16,7 +17,6 @@ import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { SAVE_KEY } from '../../../src/state/operations/save-version.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { onNewPrimary, onNewState } from '../../../src/testing/observers/newest-state.ts';
-import { hashOf } from '../../../src/testing/observers/replica-digest.ts';
 import { formatRevision, revisionOf } from '../coordination/ledger.ts';
 import { type RunContext, RunPart } from '../scenario/run-part.ts';
 import { keyAt, policyOf, RECORD_PREFIX, readRecordName } from './names.ts';
@@ -33,7 +33,7 @@ interface KeyState {
   readonly valueHash: number;
 }
 
-const stateWithoutValue = (kind: string): KeyState => ({ revision: 0n, valueHash: hashOf(encoder.encode(kind), []) });
+const stateWithoutValue = (kind: string): KeyState => ({ revision: 0n, valueHash: crc32(kind) });
 const ABSENT: KeyState = stateWithoutValue('absent');
 const EXPIRING: KeyState = stateWithoutValue('ttl');
 /** What format 1 saves for either. */
@@ -206,7 +206,7 @@ function stateAt(keys: KeyTable, slot: number): KeyState {
 
 function valueHashAt(keys: KeyTable, slot: number): number {
   const start = keys.valueOffset(slot);
-  return hashOf(keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot)), []);
+  return crc32(keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot)));
 }
 
 /** Returns the records whose names start with `prefix`, by their key and oldest first. It does not use the key order. */

@@ -59,7 +59,7 @@ export class Tenant {
     };
   }
 
-  /** Changes a few keys under `prefixes` with every kind of write, including those that fail their condition. */
+  /** Changes a few keys under `prefixes` with every kind of write, including those that fail or change nothing. */
   editor(prefixes: readonly string[]): Step {
     const { side } = this;
     const { random, client } = side;
@@ -70,6 +70,11 @@ export class Tenant {
       (key) => Promise.all([this.put(key, 0), this.put(key, 0), this.put(key, 0)]),
       (key) => this.put(key, chance(random, 0.2) ? UPLOAD_BYTES : 3000),
       (key) => this.put(key, 0, pick(random, [200, DAY_MS])),
+      (key) => {
+        this.keys.add(key);
+        const value = this.#pad('unchanged', pick(random, [0, 0, 3000, UPLOAD_BYTES]));
+        return attempt(client.put(key, value)).then(() => attempt(client.put(key, value)));
+      },
       (key) => attempt(client.delete(key)),
       (key) => attempt(client.cas(key, 0n, this.#valueFor(key, 0))),
       (key) => attempt(client.expire(key, pick(random, [200, DAY_MS, Infinity]))),
@@ -103,6 +108,10 @@ export class Tenant {
   #valueFor(key: string, bytes: number): string {
     this.keys.add(key);
     this.#written += 1;
-    return `${this.side.name}-${this.#written}`.padEnd(this.#mayBeLarge ? bytes : Math.min(bytes, 200), '.');
+    return this.#pad(`${this.side.name}-${this.#written}`, bytes);
+  }
+
+  #pad(text: string, bytes: number): string {
+    return text.padEnd(this.#mayBeLarge ? bytes : Math.min(bytes, 200), '.');
   }
 }
