@@ -137,6 +137,8 @@ export const FAILED_INDEX = 13;
 export const FAILED_BYTES = 17;
 /** The offset of the bits in the DONE of a transaction that reports its keys. */
 export const EXISTED_BITS = 17;
+/** The cluster version with the tokens of absent keys (C52), and transactions that report their keys (C53). */
+export const EXACT_REPLIES_VERSION = 10;
 
 /** The exclusive upper limit for a TTL, so that the deadline fits 48 bits. */
 const TTL_MS_LIMIT = 2 ** 47 + 1;

@@ -89,8 +89,6 @@ export const SIGNAL_TTL_MS_MAX = 60_000;
 
 /** The first protocol version with waves (R32). */
 export const WAVE_VERSION = 10;
-/** The cluster version with the tokens of absent keys (C52), and transactions that report their keys (C53). */
-export const EXACT_REPLIES_VERSION = 10;
 /** The most requests and bytes in a wave. */
 export const WAVE_STEPS_MAX = 1024;
 export const WAVE_BYTES_MAX: number = 1024 * 1024;

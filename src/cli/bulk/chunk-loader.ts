@@ -50,7 +50,8 @@ export class ChunkLoader {
   async #loadLines(chunk: LineChunk): Promise<ChunkOutcome> {
     const attempts = new Attempts(this.#options);
     const first = await this.#loadText(attempts, textOf(chunk), chunk.text);
-    if (first.failed === 0) return first;
+    const leftOut = first.leftOut === undefined ? {} : { leftOut: first.leftOut };
+    if (first.failed === 0) return { rows: first.rows, failures: [], ...leftOut };
     const restarted = first.failures.map(errorOf).find(reportsRestart);
     if (restarted !== undefined) await attempts.wait(textOf(chunk), restarted);
     const known = allFailures(chunk, first);
@@ -60,7 +61,7 @@ export class ChunkLoader {
       pushAll(rejected, await this.#retryLines(attempts, linesToRetry(chunk, first, known), why));
     }
     rejected.sort((a, b) => a.line - b.line);
-    return { ...first, rows: first.rows + first.failed - rejected.length, failures: rejected };
+    return { rows: first.rows + first.failed - rejected.length, failures: rejected, ...leftOut };
   }
 
   /**

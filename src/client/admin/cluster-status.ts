@@ -234,9 +234,9 @@ export async function queryUntilConsistent<T extends NodeStatus>(
   for (; ; await delay(timers, REQUERY_PAUSE_MS)) {
     const nodes = await query();
     const members = nodes.flatMap((node: NodeStatus) => (node.state === 'up' && !node.isJoining ? node : []));
+    if (new Set(members.flatMap(({ mapVersion }) => mapVersion ?? [])).size <= 1) return nodes;
     const primaries = members.reduce((sum, { partitions }) => sum + partitions.primary, 0);
-    const hasOneMap = new Set(members.flatMap(({ mapVersion }) => mapVersion ?? [])).size <= 1;
-    if (hasOneMap || primaries === members[0]?.partitions.total || clock.monotonicMs() >= untilMs) return nodes;
+    if (primaries === members[0]?.partitions.total || clock.monotonicMs() >= untilMs) return nodes;
   }
 }
 

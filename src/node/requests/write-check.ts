@@ -2,7 +2,8 @@
 
 import { hashSlot } from '../../base/hash-slot.ts';
 import { codes } from '../../errors.ts';
-import { EXACT_REPLIES_VERSION, INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { EXACT_REPLIES_VERSION } from '../../protocol/atomic-codec.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, MGTL, PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { setStoresRate } from '../../protocol/token-bucket.ts';

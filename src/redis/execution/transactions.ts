@@ -6,8 +6,8 @@ import { repeat, type TransactionParts } from '../../client/transactions/run.ts'
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
-import { BULK_LIMITS, isBulk } from '../../protocol/atomic-codec.ts';
-import { EXACT_REPLIES_VERSION, VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { BULK_LIMITS, EXACT_REPLIES_VERSION, isBulk } from '../../protocol/atomic-codec.ts';
+import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
 import { type Call, usesValues } from '../commands/command.ts';
