@@ -101,16 +101,17 @@ export class Restorer {
       fields: { kind, isKeptExpired, reducesTtls: hasTtls && !expiry.keepsExpired },
     });
     const [live, expired] = [createGroup('keys', false, bytes.length), createGroup('keys', true)];
-    const [periods, schedules] = [createGroup('periods'), createGroup('schedules')];
+    const [periods, expiredPeriods] = [createGroup('periods'), createGroup('periods', true)];
+    const schedules = createGroup('schedules');
     const mayKeep = hasTtls && expiry.keepsExpired;
     for (const row = new WireRowReader(bytes); row.next();) {
       const job = jobRecordOf(row);
       const isKept = mayKeep && expiry.remainingMs(row) === null;
-      const group =
-        job !== null && job.state !== 'period' ? schedules : isKept ? expired : job === null ? live : periods;
+      let group = isKept ? expired : live;
+      if (job !== null) group = job.state !== 'period' ? schedules : isKept ? expiredPeriods : periods;
       group.batcher.add(row, hashSlot(bytes, row.keyStart, row.keyEnd), 0);
     }
-    return [live, expired, periods, schedules].flatMap(({ batcher, fields }) =>
+    return [live, expired, periods, expiredPeriods, schedules].flatMap(({ batcher, fields }) =>
       batcher.finish().map((batch) => ({ ...batch, ...fields })),
     );
   }

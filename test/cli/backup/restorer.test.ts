@@ -133,6 +133,13 @@ test('C50: a restore marks and names only the jobs whose records it creates, and
   t.deepEqual(await client.getEntry(created.restore), mark);
 });
 
+test('a restore with --keep-expired names the oncePer jobs whose records had expired', async (t) => {
+  const periods = ['a', 'b'].map((name): RowParts => [stateKey(name, 'period', '1000-7'), 'done', AGE_MS / 2]);
+  const { counts, notes } = await restore(await clientOf(t), periods, true);
+  t.deepEqual(counts, { ...NONE, restored: 2, keptExpired: 2 });
+  t.regex(notes.join(), /2 oncePer jobs, .*: 'a', 'b'$/);
+});
+
 test('C50: a restore marks a running schedule whose manual request it brings back, and batches oncePer records', async (t) => {
   const client = await clientOf(t);
   const { state, control, restore: mark } = scheduleKeys('mail');
