@@ -43,6 +43,8 @@ export class Evictor {
   readonly #search: VictimSearch = new VictimSearch();
   #isOn = false;
   #isLru = false;
+  /** True if the node evicts keys, or tracks their use for a quota. */
+  #hasRounds = false;
   #roundAtMs: number = Number.NEGATIVE_INFINITY;
   #isTimerSet = false;
   #hasCommitted = false;
@@ -67,6 +69,7 @@ export class Evictor {
     this.#isOn = evictsKeys(clusterMap?.settings.eviction);
     this.#isLru = clusterMap?.settings.eviction === 'lru';
     this.uses.setScope(this.#isLru, clusterMap?.policies ?? []);
+    this.#hasRounds = this.#isOn || this.uses.isOn;
     this.transfers.onMapChanged();
     memory.pinnedBytes = this.#isActive ? (memory.pinnedBytes ?? 0) : null;
   }
@@ -154,7 +157,7 @@ export class Evictor {
   endOfTurn(): void {
     if (this.#hasCommitted) this.#sendCommitPoints();
     this.uses.sendReports();
-    if (!this.#isOn && !this.uses.isOn) return;
+    if (!this.#hasRounds) return;
     const { memory, nowMs, stopping } = this.#context;
     const intervalMs = memory.usedBytes < memory.limits.writes / 2 && !memory.isArenaNear ? RELAXED_ROUND_MS : ROUND_MS;
     if (stopping || nowMs - this.#roundAtMs < intervalMs) return;

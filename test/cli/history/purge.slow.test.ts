@@ -31,7 +31,10 @@ for (const storeMode of ['through', 'behind'] as const)
       const writes = (async () => {
         for (; !isPurged; written += 1) await kv.put(`other/${written}`, 'v');
       })();
-      t.deepEqual(await run('history --purge --prefix config/'), ok('purged 8 versions\n'));
+      t.deepEqual(await run('history --purge --prefix config/'), {
+        ...ok('purged 8 versions\n'),
+        stderr: 'keyval: 1 node has erased the deleted values; the current value of a key remains\n',
+      });
       isPurged = true;
       await writes;
       t.deepEqual(filesWithSecret(data), []);
