@@ -21,8 +21,13 @@ test('H33: a stand-in whose copy does not fit need not match the shared store', 
   t.is((await runSeed(runOptions(100_069_202, PLAIN_WORLDS), false)).breach, null);
 });
 
-for (const [seed, title, event] of [
-  [100_750_926, 'S14: a rescue file need not be loaded while on-loss is empty', 'incompleteStops'],
+for (const [seed, title, event, set = 'waves=none'] of [
+  [
+    100_750_926,
+    'S14: a rescue file need not be loaded while on-loss is empty',
+    'incompleteStops',
+    'waves=none,policies=none',
+  ],
   [100_751_191, 'R9: a restart is judged by the on-loss policy of its own command after a restore', 'disksRestored'],
   [
     100_771_496,
@@ -31,7 +36,7 @@ for (const [seed, title, event] of [
   ],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
-    const { breach, counters } = await runSeed(runOptions(seed, { ...DEFAULT_MIX, set: 'waves=none' }), false);
+    const { breach, counters } = await runSeed(runOptions(seed, { ...DEFAULT_MIX, set }), false);
     t.is(breach, null);
     t.true((counters.happened[event] ?? 0) > 0);
   });
