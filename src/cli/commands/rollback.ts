@@ -22,7 +22,7 @@ import { type ItemFormats, printItems } from '../shared/listing.ts';
 import { bytesField, type Format, oneLine, printResult, revisionText } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import { exactTimeText, parseZonedTime } from '../shared/time.ts';
-import { withUnit } from '../shared/ttl.ts';
+import { hasUnit } from '../shared/ttl.ts';
 import type { Values } from '../shared/values.ts';
 
 const OPTIONS_OF_TO = ['if-revision', ...Object.keys(fenceOptions)];
@@ -104,7 +104,7 @@ function parseTo(text: string | undefined): bigint | undefined {
 
 function parseAt(text: string): number {
   // A number without a unit is more likely a revision or a Unix time than milliseconds.
-  const agoMs = withUnit(text) === text ? parseDurationMs(text) : null;
+  const agoMs = hasUnit(text) ? parseDurationMs(text) : null;
   const atMs = agoMs === null ? parseZonedTime(text) : Math.max(0, Date.now() - agoMs);
   const expected = 'a valid time with a zone, such as 2026-03-01T02:30:00Z, or a duration with a unit, such as 10m';
   if (atMs === null) throw usage(`--at must be ${expected}, got ${quoted(text)}`);

@@ -1,4 +1,5 @@
 /** Implements `keyval rollback --at`, which gives each key the state in its first record after that time. */
+import { startsWith } from '../../base/bytes.ts';
 import { type Absence, absenceOf, recordPrefixOf } from '../../base/history-keys.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
 import { keyText } from '../../client/input/key-buffer.ts';
@@ -78,7 +79,7 @@ export class TimedRollback {
     const { key, current, records } = listed;
     const { atMs, policies, overwritesExpiring, ephemeralKeys } = this.#plan;
     const policy = policies[this.#prefixes.match(key, 0, key.length)];
-    const isExempt = policy?.exemptions.some((prefix) => prefix.equals(key.subarray(0, prefix.length)));
+    const isExempt = policy?.exemptions.some((prefix) => startsWith(key, prefix));
     if (policy === undefined || isExempt || (records.length === 0 && recordPrefixOf(key) === null))
       return { key, action: current === null ? 'unchanged' : 'unrecorded' };
     if (findGap(policy, atMs) !== null) return { key, action: 'skip', reason: 'truncated' };

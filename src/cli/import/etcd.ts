@@ -51,7 +51,7 @@ function addEntry(line: number, entry: Members, rows: RowSet): void {
   const value = decodeBase64(entry.get('value') ?? '', `the value of ${quoted(key.toString())}`, line);
   // etcd's HTTP gateway writes 64-bit integers as strings.
   if (Number(entry.get('lease') ?? 0) !== 0) {
-    rows.remark(line, "left out: keys with a lease, whose TTL is unknown; remove their 'lease' to store them for good");
+    rows.remark(line, "left out: keys with a lease, whose TTL is unknown; remove their 'lease' to make them permanent");
     return;
   }
   for (const name of entry.keys()) {

@@ -1,4 +1,5 @@
 /** Parses and validates the changes that `keyval policy set` and `keyval policy load` send to the cluster. */
+
 import * as v from 'valibot';
 import { nearest } from '../../base/nearest.ts';
 import { EVICTION_CHANGES, findPolicyError, type PolicyChange } from '../../base/policies.ts';
@@ -6,6 +7,7 @@ import { parseByteSize, parseDurationMs } from '../../base/quantities.ts';
 import { type KeyvalError, usage } from '../../errors.ts';
 import { JsonDocument, type JsonPath, JsonSyntaxError, type TextPosition } from '../../json/json-text.ts';
 import { quoted } from '../shared/key.ts';
+import { hasUnit } from '../shared/ttl.ts';
 
 export interface PrefixChange {
   readonly prefix: string;
@@ -50,7 +52,7 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map<string, Setting>([
     {
       field: 'historyTtlMs',
       rule: 'a duration with a unit (such as 12h or 30d)',
-      parse: (text) => (/\d$/.test(text) ? null : parseDurationMs(text)),
+      parse: (text) => (hasUnit(text) ? parseDurationMs(text) : null),
     },
   ],
 ]);

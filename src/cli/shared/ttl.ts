@@ -29,13 +29,13 @@ export function parseTtlOperand(text: string): number {
   return ttlMs;
 }
 
-/** Returns a valid duration with its unit, such as `3600ms` for `3600`. */
-export function withUnit(duration: string): string {
-  return /\d$/.test(duration) ? `${duration}ms` : duration;
+/** Returns false for a duration that is a bare number. */
+export function hasUnit(duration: string): boolean {
+  return !/\d$/.test(duration);
 }
 
 /** Redis, etcd and the X-TTL header count seconds, so a bare number may expire a key 1,000 times sooner than intended. */
 function requireUnit(label: string, text: string): void {
-  if (withUnit(text) === text) return;
+  if (hasUnit(text)) return;
   throw usage(`${label} needs a unit, got '${text}'; write ${text}s for seconds, or ${text}ms for milliseconds`);
 }
