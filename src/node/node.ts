@@ -18,7 +18,7 @@ import { delay } from '../waiting.ts';
 import type { User } from './access/user.ts';
 import { MemoryReport } from './admin/memory-report.ts';
 import { placementFacts } from './admin/placement-facts.ts';
-import { noPartitionServed, readiness } from './admin/readiness.ts';
+import { noPartitionServed, type ReadinessUse, readiness } from './admin/readiness.ts';
 import type { RedisQueryHandler } from './admin/redis-queries.ts';
 import { counterFacts, nodeStatus } from './admin/status.ts';
 import { TopRequests } from './admin/top-requests.ts';
@@ -173,20 +173,20 @@ export class Node implements ControlHost, PeerHost {
   }
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
-  obstacles(needsPrimary = true, isForBalancer = false, isForStatus = false): string[] {
+  obstacles(use: ReadinessUse = 'probe'): string[] {
     const { durability } = this.dataPlane;
     return [
       durability.notReadyReason(),
       ...this.memoryReport.copyObstacles(),
-      ...readiness(this.context, isForBalancer, isForStatus),
-      needsPrimary ? noPartitionServed(this.context.clusterMap, durability) : null,
+      ...readiness(this.context, use),
+      use === 'start' ? null : noPartitionServed(this.context.clusterMap, durability),
     ].filter((reason) => reason !== null);
   }
 
   #checkServing(): void {
     if (this.#whenServing.size === 0 || this.context.stopping) return;
     for (const [resolve, needsPrimary] of this.#whenServing) {
-      if (this.obstacles(needsPrimary).length > 0) continue;
+      if (this.obstacles(needsPrimary ? 'probe' : 'start').length > 0) continue;
       this.#whenServing.delete(resolve);
       resolve();
     }

@@ -110,6 +110,8 @@ export function serveProbe(exchange: HttpExchange, path: '/livez' | '/readyz', s
  */
 function notReadyReasons(node: Node, isForBalancer: boolean): readonly string[] {
   const { stopping, access } = node.context;
-  const reasons = stopping ? ['the node is stopping'] : node.obstacles(true, isForBalancer).slice(0, REASONS_MAX);
+  const reasons = stopping
+    ? ['the node is stopping']
+    : node.obstacles(isForBalancer ? 'balancer' : 'probe').slice(0, REASONS_MAX);
   return access.isOpen || reasons.length === 0 ? reasons : ['not ready; `keyval status` shows why'];
 }

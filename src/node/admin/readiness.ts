@@ -71,11 +71,13 @@ function rolesOf(clusterMap: ClusterMap, self: number): Roles {
 }
 
 /**
- * Returns the reasons in the node's own state why it is not ready, or an empty array if there are none.
- * @param isForBalancer True for `/readyz?healthy`, which counts a sickness, but not a take-over that requests wait for.
- * @param isForStatus True for the status, which does not count a planned hand-over.
+ * What the answer is for. A `balancer` (`/readyz?healthy`) counts a sickness, but not a take-over that requests wait
+ * for. The `status` does not count a planned hand-over. A `start` does not wait until a partition is served.
  */
-export function readiness(context: NodeContext, isForBalancer = false, isForStatus = false): string[] {
+export type ReadinessUse = 'probe' | 'balancer' | 'status' | 'start';
+
+/** Returns the reasons in the node's own state why it is not ready, or an empty array if there are none. */
+export function readiness(context: NodeContext, use: ReadinessUse = 'probe'): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
@@ -83,13 +85,13 @@ export function readiness(context: NodeContext, isForBalancer = false, isForStat
   // A member that is set aside may stay out of sync indefinitely, which must not block a rolling restart (H29).
   const isAside = clusterMap.members[self]?.aside !== undefined;
   const behind = isAside ? outOfSync.filter((id) => !context.backups[id]?.isFollowing).length : outOfSync.length;
-  const reasons = isForBalancer ? reasonsToAvoid(context) : [];
+  const reasons = use === 'balancer' ? reasonsToAvoid(context) : [];
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
   if (behind > 0) reasons.push(catchingUpText(behind));
   const isExcused = (id: number): boolean =>
-    (isForBalancer && primaries[id]?.starting) || (isForStatus && isInHandOver(context, id));
+    (use === 'balancer' && primaries[id]?.starting) || (use === 'status' && isInHandOver(context, id));
   const stuck = own.find((id) => !(primaries[id]?.writable || isExcused(id)));
   if (stuck !== undefined) {
     reasons.push(

@@ -151,7 +151,7 @@ function firstBlockingReason(node: Node, primaries: readonly PartitionPrimary[])
   return (
     primaries.find(({ id, writable }) => !writable && !isInHandOver(node.context, id))?.blockingReason() ??
     primaries.flatMap(({ replica }) => replica.gate?.stall ?? [])[0] ??
-    node.obstacles(true, false, true)[0] ??
+    node.obstacles('status')[0] ??
     partitionWithoutPrimary(node.context.clusterMap, node.dataPlane.durability) ??
     primaries.flatMap((partition) => node.memoryReport.writeObstacle(partition) ?? [])[0] ??
     null

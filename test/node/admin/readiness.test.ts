@@ -62,7 +62,7 @@ test('a load balancer is told to avoid a member that is set aside only while a h
   const aside = { reason: 'leases', roundTripMs: 900, sinceMs: 1 } as const;
   const reasonsIf = (others: object): string[] => {
     const members = founded.members.map((one) => one && { ...one, ...(one.slot === self ? { aside } : others) });
-    return readiness(memberOf({ ...founded, members }), true);
+    return readiness(memberOf({ ...founded, members }), 'balancer');
   };
   t.deepEqual(reasonsIf({}), ['this node is set aside (leases, round trip 900 ms)']);
   for (const others of [{ aside }, { health: 'down' }, { role: 'witness' }]) t.deepEqual(reasonsIf(others), []);
