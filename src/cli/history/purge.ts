@@ -81,20 +81,25 @@ async function erase(client: BytesClient, patienceMs: number): Promise<Outcome> 
     ...(result instanceof Error ? [] : result.flatMap(({ node, files }) => files.map((file) => ({ node, file })))),
   ];
   const hasNoStore = nodes.some((one) => one.state === 'up' && one.store === undefined && one.partitions.primary > 0);
-  const usesSqlite = database === undefined && !hasNoStore;
+  // Only the nodes' own SQLite files can be erased, so any other cluster has nothing to confirm.
+  if (database !== undefined || hasNoStore)
+    return { unconfirmed: result instanceof Error ? [] : unconfirmedOf(result), left, failure: null };
   if (result instanceof Error) {
-    const holders = usesSqlite ? nodes.filter((one) => one.state === 'down' || one.keptIn === 'store') : [];
+    const holders = nodes.filter((one) => one.state === 'down' || one.keptIn === 'store');
     const unconfirmed = holders.map(({ endpoint }) => ({ node: endpoint, reason: NOT_REQUESTED }));
-    return { unconfirmed, left, failure: usesSqlite ? requestErrorOf(result) : null };
+    return { unconfirmed, left, failure: requestErrorOf(result) };
   }
-  const unconfirmed = result.flatMap(({ node, reason }) => (reason === null ? [] : [{ node, reason }]));
-  if (!usesSqlite) return { unconfirmed, left, failure: null };
+  const unconfirmed = unconfirmedOf(result);
   const text = `the versions are deleted, but may remain in the files of ${counted(unconfirmed.length, 'node')}; each node erases them when it can, and repeating the command confirms that`;
   if (unconfirmed.length > 0) return { unconfirmed, left, failure: new KeyvalError('KV_AMBIGUOUS', text) };
   note(
     `${counted(result.length, 'node has', 'nodes have')} erased the deleted values; the current value of a key remains`,
   );
   return { unconfirmed, left, failure: null };
+}
+
+function unconfirmedOf(erasures: readonly NodeErasure[]): Outcome['unconfirmed'] {
+  return erasures.flatMap(({ node, reason }) => (reason === null ? [] : [{ node, reason }]));
 }
 
 function requestErrorOf(cause: KeyvalError): KeyvalError {
