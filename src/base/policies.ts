@@ -21,6 +21,14 @@ export interface Policy {
   readonly historySinceMs?: number;
 }
 
+/** The rules under which the keys of a prefix have been recorded since a Unix time. */
+export interface HistoryRules {
+  readonly prefix: string;
+  readonly history: number;
+  readonly historyTtlMs: number;
+  readonly historySinceMs: number;
+}
+
 /** A change of a policy. Omitted fields retain their values, and a policy without any rule is removed. */
 export interface PolicyChange {
   /** The most memory that the keys may use on each node, at least 1 MiB. `'off'` also removes `eviction`. */
@@ -48,7 +56,7 @@ export interface EncodedPolicyChange extends Omit<PolicyChange, 'history'> {
 
 const DAY_MS = 86_400_000;
 
-/** The first cluster version with exemptions from a history, and with `eviction` in a policy. */
+/** The first cluster version with exemptions from a history, with `eviction` in a policy, and with earlier histories. */
 export const POLICY_OVERRIDES_VERSION = 10;
 export const EVICTION_CHANGES = ['lru', 'ttl', 'inherit'] as const;
 export const POLICIES_MAX = 64;
@@ -65,6 +73,10 @@ const utf8 = new TextEncoder();
 /** Returns what a number of keys count against their quota, if their names and values total `bytes` (Q2). */
 export function quotaCostOf(bytes: number, keys = 1): number {
   return bytes + keys * KEY_OVERHEAD_BYTES;
+}
+
+export function isRecording(policy: Policy | undefined): policy is HistoryRules {
+  return typeof policy?.history === 'number';
 }
 
 /**

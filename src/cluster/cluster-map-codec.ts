@@ -7,6 +7,7 @@
  * settings, the members, the partitions and the top-level array.
  */
 
+import { isRecording, POLICY_OVERRIDES_VERSION } from '../base/policies.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -70,7 +71,8 @@ const LIST_MAX: number = SLOT_MAX;
 
 /**
  * Format 9 has the fields of format 5, and then any policies. Its number makes the releases that cannot join such a
- * cluster reject the map. Format 10 adds a flag before the optional settings, and the erasure before the policies.
+ * cluster reject the map. Format 10 adds a flag before the optional settings, the erasure before the policies, and any
+ * earlier histories after them.
  */
 function formatOf({ clusterVersion }: MapSettings): number {
   return Math.min(clusterVersion, clusterVersion < GUARDED_UPGRADE_VERSION ? OPTIONAL_SETTINGS_VERSION : FORMAT);
@@ -86,7 +88,9 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const leases = format < LEASE_BOUNDS_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
   const { erasure } = clusterMap;
   const erased = format < ERASURE_VERSION ? [] : [erasure?.version ?? 0, erasure?.tokens ?? []];
-  const policies = clusterMap.policies === undefined ? [] : [itemOfPolicies(clusterMap.policies)];
+  const policies = [clusterMap.policies, clusterMap.earlierHistories].flatMap((list) =>
+    list ? [itemOfPolicies(list)] : [],
+  );
   return bytesOfJson([
     ...items,
     clusterMap.unplacedSince,
@@ -115,7 +119,8 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
       ? null
       : { version: fields.integer(version), tokens: fields.integers(Number.MAX_SAFE_INTEGER, ERASURE_TOKENS_MAX) };
   const policies = format < POLICIES_VERSION || fields.isAtEnd ? null : readPolicies(fields, format);
-  if (!fields.isComplete || settings === null) return null;
+  const earlierHistories = format < POLICY_OVERRIDES_VERSION || fields.isAtEnd ? [] : readPolicies(fields, format);
+  if (!fields.isComplete || settings === null || !earlierHistories.every(isRecording)) return null;
   if (format > OPTIONAL_SETTINGS_VERSION && format !== formatOf(settings)) return null;
   const members = rows.map((row) => row.member);
   const clusterMap: ClusterMap = {
@@ -129,6 +134,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     ...(leases && { leases }),
     ...(erasure !== null && erasure.version > 0 && { erasure }),
     ...(policies && { policies }),
+    ...(earlierHistories.length > 0 && { earlierHistories }),
   };
   return isConsistent(clusterMap) ? clusterMap : null;
 }

@@ -8,7 +8,7 @@
 
 import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { StoreMerge } from '../base/merge-delay.ts';
-import type { Policy } from '../base/policies.ts';
+import type { HistoryRules, Policy } from '../base/policies.ts';
 import type { MapStore } from './map-store.ts';
 
 /**
@@ -247,6 +247,11 @@ export interface ClusterMap {
   readonly leases?: readonly LeaseBound[];
   /** The policies of key prefixes, sorted by the prefix's bytes. Absent if there is none. Since cluster version 9. */
   readonly policies?: readonly Policy[];
+  /**
+   * For each history whose keys were also recorded before its last change, the time since which they have been, and the
+   * lowest count and TTL since then. Sorted like `policies`, and absent if there is none. Since cluster version 10.
+   */
+  readonly earlierHistories?: readonly HistoryRules[];
   /**
    * The map version of the latest request to erase deleted values from the nodes' files, and the random tokens by which
    * the clients of recent requests recognize theirs (S41). Since cluster version 10.

@@ -10,6 +10,7 @@ import {
   type Policy,
 } from '../base/policies.ts';
 import type { Applied, ClusterMap } from './cluster-map.ts';
+import { earlierHistoriesAfter } from './earlier-histories.ts';
 import type { JsonFields } from './json-fields.ts';
 import { UNIX_MS_MAX } from './record-fields.ts';
 import { POLICIES_VERSION } from './versions.ts';
@@ -30,7 +31,7 @@ export function versionOfPolicyChange({ isExempt, eviction }: EncodedPolicyChang
 
 export function changePolicy(clusterMap: ClusterMap, command: PolicyCommand): Applied {
   const { prefix } = command;
-  const { policies: before = [], ...rest } = clusterMap;
+  const { policies: before = [], earlierHistories: unchanged = [], ...rest } = clusterMap;
   const old = before.find((policy) => policy.prefix === prefix) ?? { prefix };
   const next = withChange(old, command);
   const others = before.filter((policy) => policy !== old);
@@ -54,8 +55,10 @@ export function changePolicy(clusterMap: ClusterMap, command: PolicyCommand): Ap
   );
   if (hasRule) policies.push(next);
   policies.sort(byPrefix);
-  const version = clusterMap.version + 1;
-  return { clusterMap: { ...rest, version, ...(policies.length > 0 && { policies }) }, refused: null };
+  const isTracked = !hasSameHistory(old, next) && rest.settings.clusterVersion >= POLICY_OVERRIDES_VERSION;
+  const earlierHistories = isTracked ? earlierHistoriesAfter(clusterMap, policies, command) : unchanged;
+  const lists = { ...(policies.length > 0 && { policies }), ...(earlierHistories.length > 0 && { earlierHistories }) };
+  return { clusterMap: { ...rest, version: clusterMap.version + 1, ...lists }, refused: null };
 }
 
 function withChange(old: Policy, change: PolicyCommand): Policy {

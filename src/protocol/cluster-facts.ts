@@ -8,7 +8,7 @@
  *
  * `keyval cluster recover` sends `reform`.
  */
-import type { EncodedPolicyChange, Policy } from '../base/policies.ts';
+import type { EncodedPolicyChange, HistoryRules, Policy } from '../base/policies.ts';
 import type { VersionHold } from '../base/version-hold.ts';
 
 export type { VersionHold };
@@ -76,6 +76,8 @@ export interface PoliciesAnswer {
   /** The version of the cluster map from which the policies were read. */
   readonly bookVersion: number;
   readonly policies: readonly Policy[];
+  /** The weakest rules under which the keys of a history were recorded before its last change, if there are any. */
+  readonly earlierHistories?: readonly HistoryRules[];
   /** Present if the node has no commander, so that its cluster map may be outdated. */
   readonly stale?: true;
 }

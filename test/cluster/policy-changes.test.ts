@@ -34,6 +34,35 @@ test('removing a history restarts the enclosing one, whose rules now apply to it
   );
 });
 
+test('a changed history retains the weakest rules since its keys have been recorded', (t) => {
+  const DAY = 86_400_000;
+  const earlierAfter = (...changes: [string, PolicyChange, number][]) =>
+    changes.reduce((map, change) => set(map, ...change).clusterMap, set(EMPTY, 'a/', { history: 3 }).clusterMap)
+      .earlierHistories;
+  const rules = { prefix: 'a/', history: 3, historyTtlMs: 30 * DAY, historySinceMs: 1000 };
+  t.is(earlierAfter(['a/', { quotaBytes: MIB }, 2000]), undefined);
+  t.deepEqual(earlierAfter(['a/', { history: 9 }, 2000], ['a/', { quotaBytes: MIB }, 3000]), [rules]);
+  t.deepEqual(earlierAfter(['a/', { history: 1, historyTtlMs: DAY }, 2000], ['a/', { history: 9 }, 3000]), [
+    { ...rules, history: 1, historyTtlMs: DAY },
+  ]);
+  t.deepEqual(earlierAfter(['a/', { history: 9 }, 2000], ['a/', { history: 20 }, 31 * DAY]), [
+    { ...rules, history: 9, historySinceMs: 2000 },
+  ]);
+  t.deepEqual(earlierAfter(['a/b/', { history: 9 }, 2000]), [{ ...rules, prefix: 'a/b/' }]);
+  t.deepEqual(earlierAfter(['a/b/', { history: 2 }, 2000], ['a/b/', { history: 'off' }, 3000]), [
+    { ...rules, history: 2 },
+  ]);
+  for (const [prefix, pause] of [
+    ['a/', { history: 'off' }],
+    ['a/b/', EXEMPT],
+  ] as const) {
+    const resume = { history: prefix === 'a/' ? 3 : 'off' } as const;
+    t.is(earlierAfter(['a/', { history: 9 }, 2000], [prefix, pause, 3000], [prefix, resume, 4000]), undefined);
+  }
+  const held = set({ ...EMPTY, settings: { ...EMPTY.settings, clusterVersion: 9 } }, 'a/', { history: 3 }).clusterMap;
+  t.false('earlierHistories' in set(held, 'a/', { history: 9 }, 2000).clusterMap);
+});
+
 test('an exemption outlasts other changes, and its removal restarts the enclosing history', (t) => {
   const exempt = set(set(EMPTY, 'a/', { history: 3 }).clusterMap, 'a/b/', EXEMPT, 2000).clusterMap;
   t.like(exempt.policies, [{ historySinceMs: 1000 }, { history: 'off' }]);

@@ -2,7 +2,7 @@
 import type { KeyVersion } from '../../client/requests/history.ts';
 import { usage } from '../../errors.ts';
 import { purge } from '../history/purge.ts';
-import { noPolicyError, policiesOf, type Selection, selectionOf } from '../history/selection.ts';
+import { hasHistory, noPolicyError, type Selection, selectionOf } from '../history/selection.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
@@ -64,7 +64,7 @@ export const history: Command = {
 
 async function list(client: BytesClient, selection: Selection, format: Format, limit: number): Promise<void> {
   const count = await printItems(client.history(selection.name), format, VERSION_FORMATS, limit);
-  if ((await policiesOf(client, selection)).length === 0) {
+  if (!(await hasHistory(client, selection))) {
     if (count === 0) throw noPolicyError(selection);
     note(`no policy records the changes of ${selection.label} any more, so the newest versions may be missing`);
   } else if (count === 0) note(`${selection.label} has no previous values`);

@@ -4,6 +4,7 @@ import { parseDurationMs } from '../../base/quantities.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { listKeys } from '../history/listed-keys.ts';
 import {
+  hasHistory,
   noMatchText,
   noPolicyError,
   policiesOf,
@@ -88,7 +89,7 @@ async function restoreRevision(selection: Selection, to: bigint, values: Values,
   const options = { ...(ifRevision !== undefined && { ifRevision }), ...fenceOf(name, values) };
   const revision = await withClient(values, (client) =>
     client.rollback(name, to, options).catch(async (error: KeyvalError) => {
-      const hasNoPolicy = error.code === 'KV_NOT_FOUND' && (await policiesOf(client, selection)).length === 0;
+      const hasNoPolicy = error.code === 'KV_NOT_FOUND' && !(await hasHistory(client, selection));
       if (hasNoPolicy) throw noPolicyError(selection);
       throw error.code === 'KV_OUT_OF_MEMORY' ? withState(error, MEMORY_ADVICE) : error;
     }),
@@ -115,10 +116,11 @@ function parseAt(text: string): number {
 /** @throws KeyvalError KV_NOT_FOUND if no policy applies; KV_USAGE if the history does not cover the time. */
 async function planOf(client: BytesClient, selection: Selection, atMs: number, values: Values): Promise<RollbackPlan> {
   const policies = await policiesOf(client, selection);
-  const gaps = policies.map((policy) => findGap(policy, atMs));
-  if (policies[0] === undefined) throw noPolicyError(selection);
+  const histories = policies.filter((policy) => policy.history !== 'off');
+  const gaps = histories.map((policy) => findGap(policy, atMs));
+  if (histories[0] === undefined) throw noPolicyError(selection);
   // A nested policy with a shorter history must not prevent the rollback of the other keys.
-  const isEnclosed = Buffer.byteLength(policies[0].prefix) <= selection.name.length;
+  const isEnclosed = Buffer.byteLength(histories[0].prefix) <= selection.name.length;
   if (gaps[0] !== null && (isEnclosed || !gaps.includes(null)))
     throw usage(
       `cannot roll back to ${exactTimeText(atMs)}: ${gaps[0]}; pass a later time, restore a version that keyval history KEY lists with --to, or restore a backup`,
@@ -170,7 +172,9 @@ async function restoreTime(
     await unlessReaderGone(printResult(format, document, `restored ${restoredText} and deleted ${deletedText}`));
   }
   // The records of a nested policy may have expired, so its deleted keys cannot be counted.
-  const problems = plan.policies.flatMap((policy) => findGap(policy, plan.atMs) ?? []);
+  const problems = plan.policies.flatMap((policy) =>
+    policy.history === 'off' ? [] : (findGap(policy, plan.atMs) ?? []),
+  );
   if (skipped > 0) problems.unshift(`it skips ${counted(skipped, 'key')}`);
   if (problems.length > 0) throw new KeyvalError('KV_CONFLICT', `the rollback is incomplete: ${problems.join('; ')}`);
 }

@@ -1,6 +1,6 @@
 /** The key or prefix that `keyval history` and `keyval rollback` work on, and the policies that record its changes. */
 import { startsWith } from '../../base/bytes.ts';
-import { historyPolicyOf, type Policy } from '../../base/policies.ts';
+import { type HistoryRules, historyPolicyOf, isRecording, type Policy } from '../../base/policies.ts';
 import { HISTORY_PREFIX } from '../../base/protected-keys.ts';
 import { requireRecordPrefix } from '../../client/requests/history.ts';
 import { KeyvalError, usage } from '../../errors.ts';
@@ -21,13 +21,12 @@ export interface Selection {
   readonly field: Document;
 }
 
-export type HistoryPolicy = Policy & {
-  history: number;
-  historyTtlMs: number;
-  historySinceMs: number;
-  /** The longer prefixes whose keys the policy does not record. */
-  exemptions: readonly Buffer[];
-};
+export interface HistoryPolicy extends HistoryRules {
+  /** The weakest rules under which the keys were recorded before `historySinceMs`, if they were. */
+  readonly earlier: HistoryRules | undefined;
+}
+
+export type SelectedPolicy = HistoryPolicy | { readonly prefix: string; readonly history: 'off' };
 
 /** @throws KeyvalError KV_USAGE unless there is either a key or a prefix; KV_BAD_KEY if the key cannot have a history. */
 export function selectionOf(command: string, operand: string | undefined, values: Values): Selection {
@@ -49,19 +48,24 @@ export function selectionOf(command: string, operand: string | undefined, values
   };
 }
 
-/** Returns the policies that decide the history of any selected key, sorted by prefix. */
-export async function policiesOf(client: BytesClient, { name, isPrefix }: Selection): Promise<HistoryPolicy[]> {
-  const all = await client.admin().policiesWithoutUse();
-  const enclosing = historyPolicyOf(all, name);
+/** Returns the histories and exemptions that decide about any selected key, sorted by prefix. */
+export async function policiesOf(client: BytesClient, { name, isPrefix }: Selection): Promise<SelectedPolicy[]> {
+  const { policies, earlierHistories = [] } = await client.admin().policiesAnswer();
+  const enclosing = historyPolicyOf(policies, name);
   const isInside = ({ prefix, history }: Policy): boolean =>
-    isPrefix && typeof history === 'number' && startsWith(Buffer.from(prefix), name);
-  const exemptionsFrom = (policy: Policy): Buffer[] =>
-    all.flatMap(({ prefix, history }) =>
-      history === 'off' && prefix.startsWith(policy.prefix) ? [Buffer.from(prefix)] : [],
-    );
-  return all
+    isPrefix && history !== undefined && startsWith(Buffer.from(prefix), name);
+  return policies
     .filter((policy) => policy === enclosing || isInside(policy))
-    .map((policy) => ({ ...policy, exemptions: exemptionsFrom(policy) }) as HistoryPolicy);
+    .map((policy) =>
+      isRecording(policy)
+        ? { ...policy, earlier: earlierHistories.find(({ prefix }) => prefix === policy.prefix) }
+        : { prefix: policy.prefix, history: 'off' },
+    );
+}
+
+/** Returns whether a policy records any selected key. */
+export async function hasHistory(client: BytesClient, selection: Selection): Promise<boolean> {
+  return (await policiesOf(client, selection)).some(isRecording);
 }
 
 export function noPolicyError({ label }: Selection): KeyvalError {

@@ -1,6 +1,6 @@
 /** Implements `keyval rollback --at`, which gives each key the state in its first record after that time. */
-import { startsWith } from '../../base/bytes.ts';
 import { type Absence, absenceOf, recordPrefixOf } from '../../base/history-keys.ts';
+import { type HistoryRules, isRecording } from '../../base/policies.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
 import { keyText } from '../../client/input/key-buffer.ts';
 import { haveSameValue } from '../../client/requests/history.ts';
@@ -12,7 +12,7 @@ import { quoted } from '../shared/key.ts';
 import { durationText } from '../shared/table.ts';
 import { exactTimeText } from '../shared/time.ts';
 import type { ListedKey, ListedRecord } from './listed-keys.ts';
-import type { HistoryPolicy } from './selection.ts';
+import type { HistoryPolicy, SelectedPolicy } from './selection.ts';
 
 /** The number of keys with requests in flight. Each can hold two values that are not large. */
 const KEYS_PER_BATCH = 250;
@@ -37,7 +37,7 @@ export type Step = { readonly key: Uint8Array } & (
 export interface RollbackPlan {
   readonly atMs: number;
   /** Sorted by prefix. */
-  readonly policies: readonly HistoryPolicy[];
+  readonly policies: readonly SelectedPolicy[];
   readonly isDryRun: boolean;
   /** True to overwrite the keys that have a TTL, and to delete those that had one. */
   readonly overwritesExpiring: boolean;
@@ -45,13 +45,25 @@ export interface RollbackPlan {
   readonly ephemeralKeys: ReadonlySet<string>;
 }
 
+/** Returns the earliest time since which the rules guarantee that no change lacks its record. */
+function completeSinceMs({ historySinceMs, historyTtlMs }: HistoryRules): number {
+  return Math.max(historySinceMs, Date.now() - historyTtlMs);
+}
+
+/** Returns the weakest rules that have applied since `atMs`, or else those that reach back the furthest. */
+function rulesSince(policy: HistoryPolicy, atMs: number): HistoryRules {
+  const { earlier = policy } = policy;
+  return completeSinceMs(policy) <= Math.max(atMs, completeSinceMs(earlier)) ? policy : earlier;
+}
+
 /** Returns the reason why a policy may lack records of the changes since `atMs`, or null if it has them. */
-export function findGap({ prefix, historySinceMs, historyTtlMs }: HistoryPolicy, atMs: number): string | null {
-  const expiredMs = Date.now() - historyTtlMs;
-  if (atMs >= Math.max(historySinceMs, expiredMs)) return null;
-  const cause =
-    historySinceMs > expiredMs ? 'its policy last changed then' : `its TTL is ${durationText(historyTtlMs)}`;
-  return `the history of ${quoted(prefix)} is complete only since ${exactTimeText(Math.max(historySinceMs, expiredMs))}, because ${cause}`;
+export function findGap(policy: HistoryPolicy, atMs: number): string | null {
+  const rules = rulesSince(policy, atMs);
+  const sinceMs = completeSinceMs(rules);
+  if (atMs >= sinceMs) return null;
+  const ttl = `its TTL ${rules.historyTtlMs === policy.historyTtlMs ? 'is' : 'was'} ${durationText(rules.historyTtlMs)}`;
+  const cause = sinceMs === rules.historySinceMs ? 'its policy changed then' : ttl;
+  return `the history of ${quoted(policy.prefix)} is complete only since ${exactTimeText(sinceMs)}, because ${cause}`;
 }
 
 export class TimedRollback {
@@ -79,14 +91,13 @@ export class TimedRollback {
     const { key, current, records } = listed;
     const { atMs, policies, overwritesExpiring, ephemeralKeys } = this.#plan;
     const policy = policies[this.#prefixes.match(key, 0, key.length)];
-    const isExempt = policy?.exemptions.some((prefix) => startsWith(key, prefix));
-    if (policy === undefined || isExempt || (records.length === 0 && recordPrefixOf(key) === null))
+    if (!isRecording(policy) || (records.length === 0 && recordPrefixOf(key) === null))
       return { key, action: current === null ? 'unchanged' : 'unrecorded' };
     if (findGap(policy, atMs) !== null) return { key, action: 'skip', reason: 'truncated' };
     const isEphemeral = ephemeralKeys.size > 0 && ephemeralKeys.has(keyText(key));
     const isExpiring = current !== null && current.ttlMs !== null;
     const record = records.find(({ timeMs }) => timeMs > atMs);
-    if (record !== undefined && !(await this.#reachesBack(listed, record, policy.history)))
+    if (record !== undefined && !(await this.#reachesBack(listed, record, policy)))
       return { key, action: 'skip', reason: 'truncated' };
     if ((isExpiring || isEphemeral) && (record?.revision ?? 0n) === 0n) return { key, action: 'temporary' };
     if (record?.revision === 0n && !overwritesExpiring) {
@@ -113,7 +124,13 @@ export class TimedRollback {
    * Returns whether `record` is certainly the first one after the time, and whether that is still certain after the
    * rollback has saved the current state, so that a repetition has the same result (Q12).
    */
-  async #reachesBack({ key, current, records }: ListedKey, record: ListedRecord, history: number): Promise<boolean> {
+  async #reachesBack(
+    { key, current, records }: ListedKey,
+    record: ListedRecord,
+    policy: HistoryPolicy,
+  ): Promise<boolean> {
+    // An earlier count matters only for the oldest record, because any other one has a predecessor before the time.
+    const { history } = record === records[0] ? rulesSince(policy, this.#plan.atMs) : policy;
     const retained = history + (record.isFormat2 ? 2 : 1);
     if (record === records[0] && records.length >= retained) return false;
     if (records.length - records.indexOf(record) <= history) return true;

@@ -17,8 +17,7 @@ export function remarksOn(prefix: string, change: PolicyChange, before: readonly
 }
 
 function remarksOnHistory(old: Policy, change: PolicyChange, enclosing: readonly Policy[]): string[] {
-  if (change.history === undefined && change.historyTtlMs === undefined) return [];
-  const { history = old.history, historyTtlMs = old.historyTtlMs } = change;
+  const { history } = change;
   if (
     change.history === 'off' &&
     typeof old.history !== 'number' &&
@@ -29,14 +28,13 @@ function remarksOnHistory(old: Policy, change: PolicyChange, enclosing: readonly
       : ['no shorter prefix has a history, so the prefix has no exemption; repeat the command after setting one'];
   const inherited = enclosing.findLast((policy) => policy.history !== undefined);
   if (history === 'inherit' && typeof inherited?.history === 'number')
-    return old.history === undefined
+    return old.history !== 'off'
       ? []
       : [
           `the history of ${quoted(inherited.prefix)} now applies, and keyval rollback --at cannot reach back beyond this change for any of its keys`,
         ];
   const wasRecorded = typeof (old.history ?? inherited?.history) === 'number';
-  if (typeof history === 'string')
-    return wasRecorded ? ['the saved versions remain until they expire; keyval history --purge deletes them'] : [];
-  const isSame = history === old.history && historyTtlMs === old.historyTtlMs;
-  return isSame || !wasRecorded ? [] : ['keyval rollback --at cannot reach back beyond this change, but --to can'];
+  return wasRecorded && typeof history === 'string'
+    ? ['the saved versions remain until they expire; keyval history --purge deletes them']
+    : [];
 }

@@ -362,7 +362,12 @@ export class ClusterAdmin {
 
   /** @internal Works like `policies`, but queries only the cluster map. */
   async policiesWithoutUse(): Promise<readonly Policy[]> {
-    return (await this.#requestMap<PoliciesAnswer>({ command: 'policies' })).answer.policies;
+    return (await this.policiesAnswer()).policies;
+  }
+
+  /** @internal Returns all that the cluster map says about the policies. */
+  async policiesAnswer(): Promise<PoliciesAnswer> {
+    return (await this.#requestMap<PoliciesAnswer>({ command: 'policies' })).answer;
   }
 
   /**

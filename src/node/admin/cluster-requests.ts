@@ -248,9 +248,15 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest,
     case 'settings':
       return settings(host, request);
     case 'policies': {
-      const { version, policies = [] } = mapOf(host);
+      const { version, policies = [], earlierHistories } = mapOf(host);
+      const earlier = earlierHistories && { earlierHistories: visiblePolicies(user, earlierHistories) };
       const isStale = host.controlStatus().leader === '';
-      return { bookVersion: version, policies: visiblePolicies(user, policies), ...(isStale && { stale: true }) };
+      return {
+        bookVersion: version,
+        policies: visiblePolicies(user, policies),
+        ...earlier,
+        ...(isStale && { stale: true }),
+      };
     }
     case 'policy': {
       const { command: kind, isTrial, ...change } = request;

@@ -23,7 +23,7 @@ export function authorize<R extends ClusterRequest | LockRequest>(user: User | n
 }
 
 /** Returns the policies that apply to keys which the user may read. */
-export function visiblePolicies(user: User | null | undefined, policies: readonly Policy[]): readonly Policy[] {
+export function visiblePolicies<T extends Policy>(user: User | null | undefined, policies: readonly T[]): readonly T[] {
   if (!user || policies.length === 0) return policies;
   const granted = user.permissions.prefixes('read', GRANTS_MAX);
   return policies.filter(

@@ -158,6 +158,7 @@ test.serial('rollback --at reports the keys that it cannot restore safely, and e
 test.serial('rollback --at applies the longest policy to each key, and ignores keys without one', async (t) => {
   const { kv, run } = await nodeWithHistory(t);
   await kv.admin().setPolicy('config/short/', { history: 1 });
+  await kv.admin().setPolicy('config/late/', { history: 'off' });
   const keys = ['config/k', 'config/late/k', 'config/short/k', 'configuration'];
   for (const key of keys) await kv.put(key, 'old');
   const at = await markTime();
@@ -180,7 +181,7 @@ test.serial('rollback rejects a time that the history does not cover, and invali
   await kv.put('config/k', 'v');
   await sleep(1000);
   const cases: [string, number, RegExp][] = [
-    ['--prefix config/ --at 1h', 2, /'config\/' is complete only since .*Z, because its policy last changed then/],
+    ['--prefix config/ --at 1h', 2, /'config\/' is complete only since .*Z, because its policy changed then/],
     [`--prefix brief/ --at ${at}`, 2, /because its TTL is 1s/],
     [`--prefix other/ --at ${at}`, 3, /no policy records the changes of the prefix 'other\/'/],
     ['config/k --at 2999-01-01T00:00Z', 2, /must be in the past/],

@@ -43,7 +43,8 @@ class Sequence {
   /** A second cluster with the same keys, from which the imports and restores come. */
   readonly #staging: Site;
   readonly #prefix: string;
-  readonly #history: number;
+  /** The lowest count that the history has had. */
+  #history: number;
   /** All states of each key, oldest first, with the time at which they started. */
   readonly #states: Map<string, (State & { readonly sinceMs: number })[]>;
   readonly #times: number[] = [];
@@ -65,10 +66,17 @@ class Sequence {
         await this.#markTime();
         await this.#change(this.#pick([...this.#states.keys()]));
       }
+      if (this.#random.below(4) === 0) await this.#changeCount();
       await this.#markTime();
       await this.#check(t, counts);
     }
     for (const { kv } of sites) await kv.admin().setPolicy(this.#prefix, { history: 'off' });
+  }
+
+  async #changeCount(): Promise<void> {
+    const history = 1 + this.#random.below(8);
+    await this.#production.kv.admin().setPolicy(this.#prefix, { history });
+    this.#history = Math.min(this.#history, history);
   }
 
   #pick<T>(items: readonly T[]): T {

@@ -38,6 +38,26 @@ test('a rollback skips the keys whose value or history changes after it has list
   t.deepEqual(Object.values(await contentOf(kv)), ['newer', 'newer', 'bad', 'old', 'newer']);
 });
 
+test('after the count is raised, a rollback to an earlier time skips only the keys that the old count trimmed', async (t) => {
+  const node = await readyNode(t);
+  await using bytes = await node.client<Uint8Array>({ codec: 'buffer' });
+  await using kv = await node.client();
+  for (const name of ['once', 'trimmed']) await kv.put(`config/${name}`, 'old');
+  await kv.admin().setPolicy('config/', { history: 1 });
+  await kv.put('config/runaway', 'old');
+  const atMs = Date.parse(await markTime());
+  for (const value of '1234') await kv.put('config/trimmed', value);
+  await kv.put('config/once', 'bad');
+  await kv.admin().setPolicy('config/', { history: 50 });
+  for (const value of '123456') await kv.put('config/runaway', value);
+  const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: 'config/' }));
+  const policies = await policiesOf(bytes, selection);
+  const plan = { atMs, policies, isDryRun: false, overwritesExpiring: false, ephemeralKeys: new Set<string>() };
+  const steps = await Array.fromAsync(new TimedRollback(bytes, plan).run(listKeys(bytes, selection)));
+  t.like(steps, [{ action: 'restore' }, { action: 'restore' }, { reason: 'truncated' }]);
+  t.deepEqual(Object.values(await contentOf(kv)), ['old', 'old', '4']);
+});
+
 scenario(
   'after an upgrade, a rollback trusts neither the count nor the absences of records in format 1',
   { prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
@@ -59,7 +79,7 @@ scenario(
     const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: 'c/' }));
     // The simulated time is unrelated to the clock by which the rollback lets a history expire.
     const policies = (await policiesOf(bytes, selection)).map((policy) => ({ ...policy, historyTtlMs: Infinity }));
-    const plan = { atMs: (policies[0]?.historySinceMs ?? 0) + 30_000, policies, isDryRun: false };
+    const plan = { atMs: (c.map.policies?.[0]?.historySinceMs ?? 0) + 30_000, policies, isDryRun: false };
     const rollBack = (overwritesExpiring: boolean): Promise<string[]> =>
       Array.fromAsync(
         new TimedRollback(bytes, { ...plan, overwritesExpiring, ephemeralKeys: new Set() }).run(
