@@ -52,6 +52,12 @@ test('a listing without a prefix has the schedules that the user may read', asyn
   t.is((await as('owner')('GET /schedules?prefix=job')).status, 403);
 });
 
+test('the schedules of other users do not count towards the limit of a listing', async (t) => {
+  const { kv, as } = await setUp(t);
+  await Promise.all(Array.from({ length: 10_001 }, (_, at) => kv.put(scheduleKeys(`foreign-${at}`).index, '')));
+  t.like((await as('owner')('GET /schedules')).json, { schedules: [{ name: 'job' }], truncated: false });
+});
+
 test('a request that is forbidden or invalid does not change a schedule', async (t) => {
   const { kv, as, ask } = await setUp(t);
   for (const line of CHANGES) {

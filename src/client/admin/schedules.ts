@@ -71,7 +71,8 @@ export async function listSchedules(
   for await (const { key } of view.range({ ...request, prefix: SCHEDULE_INDEX_PREFIX + prefix, values: false })) {
     const name = key.slice(SCHEDULE_INDEX_PREFIX.length, -KEEP_SUFFIX.length);
     const isValid = key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null;
-    if (isValid && view.isListed?.(name) !== false) names.push(name);
+    if (view.isListed?.(name) === false) continue;
+    if (isValid) names.push(name);
     if (names.length === CONCURRENT_READS) await readStates();
     if (++entries > SCHEDULES_LISTED_MAX || schedules.length > limit) break;
   }
