@@ -3,7 +3,9 @@ import { readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import test from 'ava';
+import { TestStore } from '../../../tools/cluster/store.ts';
 import { until } from '../../../tools/until.ts';
+import { needs } from '../../helpers/needs.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { nodeWithHistory, ok } from './support.ts';
 
@@ -83,4 +85,15 @@ test.serial('with a hold at version 9, a purge deletes the versions and fails wi
   const { code, stdout, stderr } = await run('history --purge config/k');
   t.deepEqual([code, stdout], [1, 'purged 1 version\n']);
   t.regex(stderr, /has not confirmed.*\n.*KV_VERSION: .*remain in the nodes' files.*complete the upgrade/);
+});
+
+needs('postgres').serial('with PostgreSQL, a purge deletes the versions and names the database', async (t) => {
+  await using database = await TestStore.prepare({ store: 'postgres', mode: 'through' });
+  const data = folderFor(t);
+  const { kv, run } = await nodeWithHistory(t, { data, store: database.urlOf(data), storeMode: 'through' });
+  for (const value of [SECRET, 'revoked']) await kv.put('config/k', value);
+  const { code, stdout, stderr } = await run('history --purge config/k --output json');
+  t.like({ code, ...JSON.parse(stdout) }, { code: 0, purged: 2, unconfirmed: [], left: [{ node: null }] });
+  t.regex(stderr, /^keyval: postgres.* retains deleted values in its own files; .*VACUUM FULL\n$/);
+  t.deepEqual(filesWithSecret(data), []);
 });
