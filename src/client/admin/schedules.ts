@@ -37,6 +37,8 @@ export interface ScheduleList {
 
 const table = new OptionTable<SchedulesOptions>('schedules', { prefix: text, limit: number });
 export const SCHEDULES_LISTED_MAX = 10_000;
+/** How much an entry that the listing excludes counts towards that limit. It costs no read, but must end the scan. */
+const UNLISTED_WEIGHT: number = 1 / 64;
 const CONCURRENT_READS = 128;
 
 type Read = (key: string) => Promise<string | null>;
@@ -71,10 +73,11 @@ export async function listSchedules(
   for await (const { key } of view.range({ ...request, prefix: SCHEDULE_INDEX_PREFIX + prefix, values: false })) {
     const name = key.slice(SCHEDULE_INDEX_PREFIX.length, -KEEP_SUFFIX.length);
     const isValid = key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null;
-    if (view.isListed?.(name) === false) continue;
-    if (isValid) names.push(name);
+    const isListed = view.isListed?.(name) !== false;
+    if (isValid && isListed) names.push(name);
+    entries += isListed ? 1 : UNLISTED_WEIGHT;
     if (names.length === CONCURRENT_READS) await readStates();
-    if (++entries > SCHEDULES_LISTED_MAX || schedules.length > limit) break;
+    if (entries > SCHEDULES_LISTED_MAX || schedules.length > limit) break;
   }
   await readStates();
   const truncated = entries > SCHEDULES_LISTED_MAX || schedules.length > limit;
