@@ -7,7 +7,7 @@ import { describeFileError, unusableFile } from '../../io/fs/file-errors.ts';
 import { FILE_BYTES_MAX, readNamedFile } from '../../io/fs/watched-file.ts';
 import { parseChange, parsePolicyFile } from '../policy/changes.ts';
 import { policyTable } from '../policy/quota-table.ts';
-import { remarksOn } from '../policy/remarks.ts';
+import { remarksOn, remarksOnRollback } from '../policy/remarks.ts';
 import { type ActionDefinition, selectAction } from '../shared/action-command.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { flag, type OptionTable } from '../shared/command-line.ts';
@@ -103,11 +103,15 @@ async function set({ operands, values, format }: Invocation): Promise<void> {
   if (prefix.endsWith('*'))
     note("PREFIX is not a pattern, so its * matches only a literal *; '' covers all other keys");
   const force = values.flag('force');
-  const [before, { warnings }] = await withClient(values, async (client) => {
+  const [before, { warnings }, after] = await withClient(values, async (client) => {
     const admin = client.admin();
-    return [await admin.policiesWithoutUse(), await admin.setPolicy(prefix, change, { force })] as const;
+    const before = await admin.policiesWithoutUse();
+    const result = await admin.setPolicy(prefix, change, { force });
+    // The change has succeeded, so a failure to describe it must not fail the command.
+    return [before, result, await admin.policiesAnswer().catch(() => null)] as const;
   });
   for (const remark of remarksOn(prefix, change, before)) note(remark);
+  for (const remark of after === null ? [] : remarksOnRollback(prefix, before, after)) note(remark);
   for (const warning of warnings) note(warning);
   await printResult(
     format,

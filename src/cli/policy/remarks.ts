@@ -1,6 +1,9 @@
 /** Describes the effects of `keyval policy set` that an operator may not expect. */
-import { type Policy, type PolicyChange, storesExemption } from '../../base/policies.ts';
+import { historyPolicyOf, type Policy, type PolicyChange, storesExemption } from '../../base/policies.ts';
+import type { PoliciesAnswer } from '../../protocol/cluster-facts.ts';
 import { quoted } from '../shared/key.ts';
+import { durationText } from '../shared/table.ts';
+import { exactTimeText } from '../shared/time.ts';
 
 /** Returns the remarks on a change, given the policies `before` it. */
 export function remarksOn(prefix: string, change: PolicyChange, before: readonly Policy[]): string[] {
@@ -27,14 +30,23 @@ function remarksOnHistory(old: Policy, change: PolicyChange, enclosing: readonly
       ? []
       : ['no shorter prefix has a history, so the prefix has no exemption; repeat the command after setting one'];
   const inherited = enclosing.findLast((policy) => policy.history !== undefined);
-  if (history === 'inherit' && typeof inherited?.history === 'number')
-    return old.history !== 'off'
-      ? []
-      : [
-          `the history of ${quoted(inherited.prefix)} now applies, and keyval rollback --at cannot reach back beyond this change for any of its keys`,
-        ];
+  if (history === 'inherit' && typeof inherited?.history === 'number') return [];
   const wasRecorded = typeof (old.history ?? inherited?.history) === 'number';
   return wasRecorded && typeof history === 'string'
     ? ['the saved versions remain until they expire; keyval history --purge deletes them']
     : [];
+}
+
+/** Returns a remark if a change has restarted a history that existed, which limits rollbacks to earlier times. */
+export function remarksOnRollback(prefix: string, before: readonly Policy[], after: PoliciesAnswer): string[] {
+  const policy = historyPolicyOf(after.policies, Buffer.from(prefix));
+  const previous = policy && historyPolicyOf(before, Buffer.from(policy.prefix));
+  if (!policy || !previous || previous.historySinceMs === policy.historySinceMs) return [];
+  const earlier = after.earlierHistories?.find((rules) => rules.prefix === policy.prefix);
+  const subject = `for the keys of ${quoted(policy.prefix)}, keyval rollback --at`;
+  if (earlier === undefined) return [`${subject} cannot reach back beyond this change, but --to can`];
+  const { history, historyTtlMs, historySinceMs } = earlier;
+  return [
+    `${subject} reaches back to ${exactTimeText(historySinceMs)} at most, and applies history=${history} and a TTL of ${durationText(historyTtlMs)} to the times before this change`,
+  ];
 }

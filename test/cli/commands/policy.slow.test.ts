@@ -34,7 +34,7 @@ test.serial('policy set changes and removes a quota, and needs --force below the
   t.is((await run('set', '{c}/', 'history=3')).stderr, '');
   t.regex((await run('ls')).stdout, /last 3, for 30d$/m);
   t.regex((await run('set', 'c/', 'history=3')).stderr, /matches other keys than '\{c\}\/'/);
-  t.is((await run('set', '{c}/', 'history=4')).stderr, '');
+  t.regex((await run('set', '{c}/', 'history=4')).stderr, /--at reaches back to .* applies history=\d+ /);
   t.regex((await run('set', '{c}/', 'history=off')).stderr, /remain until they expire/);
   t.like(await run('set', 'c/', 'eviction=lru'), { code: 2, stdout: '' });
   t.is((await run('set', 'c/', 'quota=1M', 'eviction=lru')).code, 0);
