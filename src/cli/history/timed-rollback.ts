@@ -133,14 +133,18 @@ export class TimedRollback {
     const { history } = record === records[0] ? rulesSince(policy, this.#plan.atMs) : policy;
     const retained = history + (record.isFormat2 ? 2 : 1);
     if (record === records[0] && records.length >= retained) return false;
-    if (records.length - records.indexOf(record) <= history) return true;
-    // One more record is harmless if the rollback writes nothing, or if its own record replaces the newest one.
+    const surplus = records.length - records.indexOf(record) - history;
+    if (surplus <= 0) return true;
+    const isCurrent = async ({ revision, name }: ListedRecord): Promise<boolean> => {
+      if (current === null) return revision === 0n;
+      return revision !== 0n && current.ttlMs === null && haveSameValue(this.#client, key, name, {});
+    };
+    // The surplus is harmless if the rollback writes nothing.
+    if (await isCurrent(record)) return true;
+    // One more record is also harmless if the rollback's own record replaces the newest one. A lowered count leaves more.
     const newest = records.at(-1) as ListedRecord;
-    if (current === null)
-      return record.revision === 0n || (newest.revision === 0n && (await this.#readAbsence(newest)) === 'absent');
-    const isCurrent = async ({ revision, name }: ListedRecord): Promise<boolean> =>
-      revision !== 0n && current.ttlMs === null && haveSameValue(this.#client, key, name, {});
-    return (await isCurrent(record)) || isCurrent(newest);
+    if (surplus > 1 || !(await isCurrent(newest))) return false;
+    return current !== null || (await this.#readAbsence(newest)) === 'absent';
   }
 
   /** Returns null if the record is gone. */

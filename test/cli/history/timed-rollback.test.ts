@@ -58,6 +58,23 @@ test('after the count is raised, a rollback to an earlier time skips only the ke
   t.deepEqual(Object.values(await contentOf(kv)), ['old', 'old', '4']);
 });
 
+test('after the count is lowered, a rollback skips a key whose version its own write would remove', async (t) => {
+  const node = await readyNode(t);
+  await using bytes = await node.client<Uint8Array>({ codec: 'buffer' });
+  await using kv = await node.client();
+  await kv.admin().setPolicy('config/', { history: 9 });
+  await kv.put('config/k', 'old');
+  const atMs = Date.parse(await markTime());
+  for (const value of '1233') await kv.put('config/k', value);
+  await kv.admin().setPolicy('config/', { history: 1 });
+  const selection = selectionOf('rollback', 'config/k', new Values({ _: [] }));
+  const policies = await policiesOf(bytes, selection);
+  const plan = { atMs, policies, isDryRun: false, overwritesExpiring: false, ephemeralKeys: new Set<string>() };
+  t.like(await Array.fromAsync(new TimedRollback(bytes, plan).run(listKeys(bytes, selection))), [
+    { reason: 'truncated' },
+  ]);
+});
+
 scenario(
   'after an upgrade, a rollback trusts neither the count nor the absences of records in format 1',
   { prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
