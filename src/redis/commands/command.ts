@@ -57,6 +57,8 @@ export interface DataCommand extends Named {
   withPrefixes?(args: Args, prefix: string): Args;
   /** Estimates which values a script reads. A wrong estimate only costs time (Y14). */
   valueUseOf?(script: Script): ValueUse;
+  /** Returns true if a script's source names no command that writes. A wrong estimate only costs time (X4). */
+  onlyReads?(script: Script): boolean;
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
   prepare?(call: Call): Promise<void> | void;
   /** Runs the command in a transaction (X2). It must not change the overlay if it throws a ReplyError. */

@@ -71,19 +71,27 @@ interface Caller {
 const KEYS_PER_STEP = 64;
 /** Matches every mention of `call` or `pcall`, and captures the name of its command if that is a literal. */
 const CALL = /\bp?call\b(?:\s*\(\s*['"](\w+)['"]\s*[,)])?/g;
-const valueUses: WeakMap<Script, ValueUse> = new WeakMap();
+const estimates: WeakMap<Script, Estimate> = new WeakMap();
 
-function estimateValueUse({ source }: Script, table: Table): ValueUse {
-  let use: ValueUse = 'none';
+/** What a script does, according to the names of the commands in its source. */
+interface Estimate {
+  readonly valueUse: ValueUse;
+  readonly onlyReads: boolean;
+}
+
+function estimate({ source }: Script, table: Table): Estimate {
+  let [valueUse, onlyReads]: [ValueUse, boolean] = ['none', true];
   for (const [, name] of source.matchAll(CALL)) {
-    if (name === undefined) return 'any';
+    if (name === undefined) return { valueUse: 'any', onlyReads: false };
     const command = table.commandOf(name);
     const data = command?.form === 'multi-key' ? command.part : command;
-    if (data?.form !== 'data' || data.ignoresValues) continue;
-    if (data.opensCollections) use = 'collections';
-    else if (typeof data.rights === 'function' || data.rights.includes('read')) return 'any';
+    if (data?.form !== 'data') continue;
+    onlyReads &&= data.effect === 'read';
+    if (data.ignoresValues || valueUse === 'any') continue;
+    if (data.opensCollections) valueUse = 'collections';
+    else if (typeof data.rights === 'function' || data.rights.includes('read')) valueUse = 'any';
   }
-  return use;
+  return { valueUse, onlyReads };
 }
 
 /** Returns no keys if their number is invalid, which `runScript` reports. */
@@ -329,6 +337,7 @@ async function serveScript(connection: Connection, args: Args): Promise<Reply> {
 }
 
 export function scriptCommands(table: Table): Command[] {
+  const estimateOf = (script: Script): Estimate => estimates.getOrInsertComputed(script, () => estimate(script, table));
   const evaluation = (name: string, prepare: typeof prepareSha, isReadOnly: boolean): DataCommand => ({
     form: 'data',
     name,
@@ -337,10 +346,8 @@ export function scriptCommands(table: Table): Command[] {
     effect: isReadOnly ? 'read' : 'script',
     keyIndexes: keyIndexesOf,
     prepare,
-    valueUseOf(script) {
-      if (!valueUses.has(script)) valueUses.set(script, estimateValueUse(script, table));
-      return valueUses.get(script) as ValueUse;
-    },
+    valueUseOf: (script) => estimateOf(script).valueUse,
+    onlyReads: (script) => estimateOf(script).onlyReads,
     run: (overlay, _, call) => runScript(overlay as Run, call, table),
   });
   return [

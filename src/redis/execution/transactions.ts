@@ -24,6 +24,7 @@ import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
 import { ReplicaRuns } from './replica-runs.ts';
 import { executeCall, Run } from './run.ts';
+import { CONFLICTED, Marks, PROLONGED, RecentConflicts } from './sharing.ts';
 import { Snapshot } from './snapshot.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
@@ -36,9 +37,8 @@ const REPLICA_LAG_MS = 120;
 const PACED_BYTES_MIN: number = 16 * 1024;
 /** The number of keys in a run from which the node does other work before it encodes the next request (X14). */
 const YIELD_KEYS_MIN = 1024;
-/** How long after a conflict the transactions on its keys request a turn before their first read (X5). */
-const CONTENDED_MS = 1000;
-const CONTENDED_KEYS_MAX = 1024;
+/** The number of conflicts after which the connections of a shared batch run separately (X4). */
+const SHARED_CONFLICTS_MAX = 2;
 /**
  * The maximum number of reads that may end in a conflict. The last of these reads has a guard (C42), so another one
  * would probably conflict too.
@@ -65,13 +65,15 @@ export class Transactions {
   readonly #publisher: Publisher;
   readonly #replicaRuns: ReplicaRuns;
   readonly #predictions: Predictions = new Predictions();
-  /** The monotonic time until which each key counts as contended. */
-  readonly #contended: Map<string, number> = new Map();
+  /** The keys whose writers request a turn before their first read, because of a recent conflict (X5). */
+  readonly #contended: Marks;
+  readonly #sharedConflicts: RecentConflicts = new RecentConflicts();
 
   constructor(node: Node, keys: NativeKeys) {
     const { context } = node;
     this.#context = context;
     this.#keys = keys;
+    this.#contended = new Marks(context.ports.clock);
     this.#pacer = new Pacer(context.ports);
     this.#large = new LargeValues(node, keys);
     this.#publisher = new Publisher(context, keys);
@@ -95,20 +97,29 @@ export class Transactions {
     });
   }
 
+  /** Returns false if a unit that may write would delay the other connections of a batch, or be delayed by them. */
+  mayShare({ calls, keys }: Unit): boolean {
+    const call = calls[0];
+    if (call === undefined || this.#contended.hasAny(keys)) return false;
+    if (calls.length === 1 && call.script !== null && call.command.onlyReads?.(call.script)) return false;
+    // A prediction saves the read, but only in a batch with one key.
+    return keys.length !== 1 || !this.#predictions.isPredictable(call);
+  }
+
   /**
    * Runs units of one slot with one commit. Returns the outcomes of the first unit and of those after it that fit.
    * It returns none if the first unit must wait for its client, and then sets its `awaitedBytes`.
-   * @throws KeyvalError if the read or the commit fails.
+   * @throws KeyvalError if the read or the commit fails, or if the connections of a shared batch must run separately.
    */
-  async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+  async run(units: readonly Unit[], keys: readonly string[], isShared = false): Promise<Outcome[]> {
     for (const unit of units) unit.forgetUsedKeys();
-    if (keys.length > 1 && units.every(onlyWrites)) return this.#readAndRun(units, watchedKeysOf(units));
+    if (keys.length > 1 && units.every(onlyWrites)) return this.#readAndRun(units, watchedKeysOf(units), isShared);
     if (keys.length > 1 && mixesReadsAndSets(units) && !this.#isContended(units))
-      return (await this.#replicaRuns.run(units, keys)) ?? this.#readAndRun(units, keys);
+      return (await this.#replicaRuns.run(units, keys)) ?? this.#readAndRun(units, keys, isShared);
     const deadlineMs = this.#context.ports.clock.monotonicMs() + this.#keys.client.timeoutMs;
     for (;;) {
       const isPredictable = isPlain(units, keys) && this.#predictions.isPredictable(firstCallOf(units));
-      if (!isPredictable || this.#isContended(units)) return this.#readAndRun(units, keys);
+      if (!isPredictable || this.#isContended(units)) return this.#readAndRun(units, keys, isShared);
       const pause = units.some(maybeSlow) ? this.#pause(deadlineMs) : null;
       if (pause === null) break;
       await pause;
@@ -121,7 +132,7 @@ export class Transactions {
       if (replyOfError(error) instanceof OutageError) throw error;
     }
     this.#predictions.score(firstCallOf(units), false);
-    return this.#readAndRun(units, keys);
+    return this.#readAndRun(units, keys, isShared);
   }
 
   /** True while slow units have to wait (X14). */
@@ -176,7 +187,7 @@ export class Transactions {
     const change = run.isDiscarded ? null : run.plainChangeOf(key);
     if (change === null) return null;
     const revision = await this.#keys.commit(key, run.withCurrentTtl(change), this.#predictions.entryOf(key).revision);
-    if (revision === null) this.#markContended([key]);
+    if (revision === null) this.#contended.add([key]);
     else this.#predictions.onCommitted(key, change, revision);
     return revision === null ? null : run.outcomes;
   }
@@ -212,7 +223,7 @@ export class Transactions {
    * @throws KeyvalError KV_TOO_LARGE if the units may run in parts, and their keys keep changing between the pages of a
    *   read.
    */
-  async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+  async #readAndRun(units: readonly Unit[], keys: readonly string[], isShared: boolean): Promise<Outcome[]> {
     const snapshot = new Snapshot(this.#large);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
     if (units.some(({ watched }) => watched !== null)) {
@@ -228,6 +239,7 @@ export class Transactions {
       latest.revises = hasMetExpiry || reportsKeys;
       if (reportsKeys) latest.unchecked = new Set();
       latest.created = created;
+      latest.isShared = isShared;
       return latest;
     };
     const { send } = parts;
@@ -241,9 +253,11 @@ export class Transactions {
     parts.onRead = (bytes) => snapshot.onRead(bytes);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
       this.#attempt(units, keys, attempt, snapshot, startRun, parts.deadlineMs);
-    let readConflicts = 0;
+    let [conflicts, readConflicts] = [0, 0];
     const onConflict = ({ failure }: Attempt): undefined => {
-      this.#markContended(keys);
+      if (!isShared) this.#contended.add(keys);
+      else if (this.#sharedConflicts.isRepeated(failure.changedKey)) this.#contended.add([failure.changedKey]);
+      if (isShared && ++conflicts >= SHARED_CONFLICTS_MAX) throw CONFLICTED;
       const changed = snapshot.entryOf(failure.changedKey);
       hasMetExpiry ||= this.#expiresSoon(changed);
       if (changed.revision === 0n) created = new Set(created).add(failure.changedKey);
@@ -286,6 +300,7 @@ export class Transactions {
           run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);
         await this.#pacer.charge(() => {
           run.execute(units);
+          if (run.isShared && (run.isDiscarded || run.isSuspended)) throw PROLONGED;
           const isLarge = run.isSuspended || run.used.size + run.changes.size >= YIELD_KEYS_MIN;
           return isLarge ? this.#runSlices(run, units, deadlineMs).then(() => this.#pacer.charge(finish)) : finish();
         });
@@ -371,16 +386,7 @@ export class Transactions {
   }
 
   #isContended(units: readonly Unit[]): boolean {
-    if (this.#contended.size === 0) return false;
-    const nowMs = this.#context.ports.clock.monotonicMs();
-    const isContended = (key: string): boolean => (this.#contended.get(key) ?? nowMs) > nowMs;
-    return units.some(({ effect, keys }) => effect !== 'read' && keys.some(isContended));
-  }
-
-  #markContended(keys: readonly string[]): void {
-    if (this.#contended.size >= CONTENDED_KEYS_MAX) this.#contended.clear();
-    const untilMs = this.#context.ports.clock.monotonicMs() + CONTENDED_MS;
-    for (const key of keys) this.#contended.set(key, untilMs);
+    return units.some(({ effect, keys }) => effect !== 'read' && this.#contended.hasAny(keys));
   }
 
   /**

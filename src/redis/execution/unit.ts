@@ -41,12 +41,14 @@ export class Unit {
    */
   observed: Map<string, Watched | null> | null = null;
   fence: Fence | null = null;
-  /** Replaces `calls` in a unit that is no data command. */
-  task: (() => Promise<Reply>) | null = null;
+  /** Runs a unit that is no data command, or a burst. */
+  task: (() => Promise<Outcome>) | null = null;
   /** True if the unit must not be part of a batch. */
   isAlone = false;
   /** True if the unit has failed to run ahead of its turn, so that it must not be part of a wave again (X27). */
   avoidsWaves = false;
+  /** True if the unit was in a shared batch that has failed, so that it must not be part of another (X4). */
+  avoidsSharing = false;
   /** The lock that the unit releases, if it is a KV.UNLOCK outside a block. */
   releasedLock: string | null = null;
   /** True for KV.LIMIT, whose client orders the calls on a key. */
@@ -119,7 +121,7 @@ export function taskUnit(
   onEnded: (outcome: Outcome) => void,
 ): Unit {
   const unit = new Unit(slot, effect, [], [], onEnded);
-  unit.task = task;
+  unit.task = async () => [await task()];
   unit.isAlone = true;
   return unit;
 }

@@ -15,7 +15,7 @@ const take = (batches: Batches): unknown[][] =>
   [...batches.take()].map(({ units }) => units.map(({ scheduler }) => scheduler));
 
 test('only units that share a connection or write a key wait for a batch in flight', (t) => {
-  const batches = new Batches();
+  const batches = new Batches(() => null);
   add(batches, 1, 'a');
   const [first] = batches.take();
   add(batches, 1, 'b');
@@ -29,7 +29,7 @@ test('only units that share a connection or write a key wait for a batch in flig
 });
 
 test('a later unit does not take a key for which a unit with several keys waits', (t) => {
-  const batches = new Batches();
+  const batches = new Batches(() => null);
   add(batches, 1, 'a');
   const [first] = batches.take();
   add(batches, 2, 'ab');
@@ -42,7 +42,7 @@ test('a later unit does not take a key for which a unit with several keys waits'
 test('every unit runs once and in the order of its connection, and concurrent batches write different keys', async (t) => {
   const step = fc.tuple(fc.nat(4), fc.subarray([...'abcd']), fc.boolean(), fc.nat(20));
   const property = fc.property(fc.array(step, { minLength: 30 }), (steps) => {
-    const batches = new Batches();
+    const batches = new Batches(() => null);
     const expected: Unit[][] = [[], [], [], [], []];
     const running: Batch[] = [];
     const start = (): void => {
