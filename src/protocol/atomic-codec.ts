@@ -135,6 +135,10 @@ export const INCREMENT_BYTES = 30;
 export const FAILED_REASON = 9;
 export const FAILED_INDEX = 13;
 export const FAILED_BYTES = 17;
+/** The offsets in the result of a get, after its revision. A `getEntry` has its value at `ENTRY_VALUE`. */
+export const ENTRY_SIZE = 8;
+export const ENTRY_HEAD_BYTES = 12;
+export const ENTRY_VALUE = 24;
 /** The offset of the bits in the DONE of a transaction that reports its keys. */
 export const EXISTED_BITS = 17;
 /** The cluster version with the tokens of absent keys (C52), and transactions that report their keys (C53). */

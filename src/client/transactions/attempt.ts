@@ -10,6 +10,9 @@ import {
   AtomicKind,
   type AtomicLimits,
   allowsExpiry,
+  ENTRY_HEAD_BYTES,
+  ENTRY_SIZE,
+  ENTRY_VALUE,
   EXISTED_BITS,
   EXPIRED_END,
   FAILED_REASON,
@@ -98,8 +101,6 @@ export interface ReadEntry {
   readonly absence?: number | undefined;
 }
 
-const ENTRY_HEAD_BYTES = 12;
-const ENTRY_TTL_BYTES: number = 2 * TTL_BYTES;
 export const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: 0 };
 const NO_KEYS: readonly string[] = [];
 
@@ -327,8 +328,8 @@ export class Attempt {
     let extras = 0;
     let at = offset;
     do {
-      const start = at + ENTRY_HEAD_BYTES + (hasTtls ? ENTRY_TTL_BYTES : 0);
-      const size = start > reply.length ? 0 : readU32(reply, at + 8);
+      const start = at + (hasTtls ? ENTRY_VALUE : ENTRY_HEAD_BYTES);
+      const size = start > reply.length ? 0 : readU32(reply, at + ENTRY_SIZE);
       const key = wanted[taken++] ?? extra[extras++];
       const limit = this.#link.valueLimitOf?.(key ?? '');
       const isCut = hasTtls && size > (limit ?? ATOMIC_VALUE_BYTES_MAX);

@@ -63,6 +63,16 @@ export class Scheduler {
     return this.#unfinished.size;
   }
 
+  get isIdle(): boolean {
+    return this.#failed === null && this.#unfinished.size === 0;
+  }
+
+  /** True if no unit waits for its turn or for a batch. */
+  get hasStartedAll(): boolean {
+    if (this.#unfinished.size === 0) return true;
+    return this.#lastOfLane.values().every(({ state }) => state === 'running' || state === 'batched');
+  }
+
   /** True from an outage until `forgetFailures`. Meanwhile, new units fail if they follow a failed one. */
   get hasFailures(): boolean {
     return this.#failed !== null;
@@ -74,7 +84,7 @@ export class Scheduler {
 
   /** Returns true if a read in this slot need not wait for any unit. */
   isFree(slot: string): boolean {
-    return this.#failed === null && (this.#unfinished.size === 0 || !this.#lastOfLane.has(this.#isStrict ? '' : slot));
+    return this.#failed === null && !this.#lastOfLane.has(this.#isStrict ? '' : slot);
   }
 
   #laneOf({ slot }: Unit): string {
