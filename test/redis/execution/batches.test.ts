@@ -39,10 +39,18 @@ test('a later unit does not take a key for which a unit with several keys waits'
   t.deepEqual(take(batches), [[2, 3]]);
 });
 
+test('writes of one kind share a batch, but reads share only their one key', (t) => {
+  const batches = new Batches(({ keys }) => (keys[0] === 'x' ? null : Number(keys[0] === 's')));
+  for (const [connection, keys] of ['a', 'x', 's', 'bc'].entries()) add(batches, connection, keys);
+  const reads = ['r', 'q', 'rq', 'r'].map((keys, at) => add(batches, 4 + at, keys, 'read'));
+  for (const unit of reads) Object.assign(unit, { calls: [{ script: null, command: {}, args: [] }] });
+  t.deepEqual(take(batches), [[0, 3], [1], [2], [4, 7], [5], [6]]);
+});
+
 test('every unit runs once and in the order of its connection, and concurrent batches write different keys', async (t) => {
   const step = fc.tuple(fc.nat(4), fc.subarray([...'abcd']), fc.boolean(), fc.nat(20));
-  const property = fc.property(fc.array(step, { minLength: 30 }), (steps) => {
-    const batches = new Batches(() => null);
+  const property = fc.property(fc.array(step, { minLength: 30 }), fc.boolean(), (steps, shares) => {
+    const batches = new Batches(({ avoidsSharing }) => (shares && !avoidsSharing ? 0 : null));
     const expected: Unit[][] = [[], [], [], [], []];
     const running: Batch[] = [];
     const start = (): void => {
@@ -52,7 +60,7 @@ test('every unit runs once and in the order of its connection, and concurrent ba
     };
     const end = (choice: number): void => {
       const [batch] = running.splice(choice % running.length, 1) as [Batch];
-      batches.requeue(batch, 1 + (choice % batch.units.length));
+      if (!(choice % 3 === 0 && batches.trySplit(batch))) batches.requeue(batch, 1 + (choice % batch.units.length));
       for (const unit of batch.units) t.true(expected[Number(unit.scheduler)]?.shift() === unit);
       batches.release(batch);
       start();

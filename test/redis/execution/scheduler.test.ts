@@ -44,9 +44,10 @@ class Model {
   readonly #schedulers: Scheduler[];
 
   constructor(isStrict: boolean) {
-    const transactions = { run: (units: Unit[]) => this.#request(units) } as unknown as Transactions;
+    const run = (units: Unit[]): Promise<Outcome[]> => this.#request(units);
+    const transactions = { run, mayShare: () => true } as unknown as Transactions;
     const executor = new Executor(
-      {} as NodeContext,
+      { ports: { timers: { atTurnEnd: queueMicrotask }, clock: { monotonicMs: () => 0 } } } as unknown as NodeContext,
       {} as NativeKeys,
       transactions,
       (error) => replyOfError(error) as ReplyError,
@@ -98,7 +99,7 @@ class Model {
     const unit: Unit = new Unit(
       submitted.slot,
       submitted.effect,
-      [{ command: { send } } as unknown as Call],
+      [{ command: { send }, script: null, args: [] } as unknown as Call],
       [],
       (outcome) => {
         if (item.outcome !== undefined) this.#violations.push('a unit ended twice');

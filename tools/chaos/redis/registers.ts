@@ -43,7 +43,9 @@ export class RegisterWorkload {
 
   /** Returns a key, a counter and a unique value. */
   #draw(): [key: string, counter: string, value: string] {
-    const key = `redis:${Math.floor(++this.#steps / STEPS_PER_KEY_SET)}:${this.#random.below(KEYS)}`;
+    const set = Math.floor(++this.#steps / STEPS_PER_KEY_SET);
+    // The commands on keys with one hash tag form bursts and shared batches, and the others form waves.
+    const key = `redis:${set % 2 === 0 ? set : `{${set}}`}:${this.#random.below(KEYS)}`;
     for (const used of [key, `${key}:count`]) this.#expected.set(used, this.#expected.get(used) ?? '');
     return [key, `${key}:count`, `${this.#steps}`];
   }

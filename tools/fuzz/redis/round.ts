@@ -262,6 +262,19 @@ function refill(source: CommandSource): Step[] {
   ];
 }
 
+/** Sends plain GETs and SETs, which form bursts if no other command is in their packet. */
+function plainRun(source: CommandSource): Step[] {
+  const draw = (key: string): Args =>
+    source.pick([
+      ['get', key],
+      ['get', key],
+      ['set', key, source.value()],
+      ['set', key, source.value(), 'ex', source.time('ex')],
+      ['psetex', key, source.time('px'), source.value()],
+    ]);
+  return [other, own, other].map((send) => send(...source.several(2, 12, () => draw(source.pick(source.keys)))));
+}
+
 function episode(source: CommandSource): Step[] {
   if (source.database !== '0' && source.chance(LARGE_SHARE)) return largeValues(source);
   if (source.chance(LARGE_SHARE)) return largeCollection(source);
@@ -272,6 +285,7 @@ function episode(source: CommandSource): Step[] {
     return [own(...(source.chance(0.3) ? [['multi'], ...commands, ['exec']] : commands))];
   }
   const draw = source.below(100);
+  if (draw < 5) return plainRun(source);
   if (draw < 50) return [own(...source.several(1, 20, () => anyCommand(source)))];
   if (draw < 65) return [own(...block(source))];
   if (draw < 80) return watchedBlock(source);
