@@ -3,6 +3,7 @@ import { decimal, runTool, usage } from '../options.ts';
 
 const SUITES: Readonly<Record<string, readonly [program: string, about: string]>> = {
   cluster: ['./bench.ts', 'throughput and latency of three nodes, optionally compared with Redis'],
+  table: ['./table/table-bench.ts', 'the CPU time of every feature through every interface, beside Redis or etcd'],
   store: [
     './store/store-bench.ts',
     'fixed rates, full load, merges, listing, restart and bulk transfers, compared with Redis and etcd',

@@ -90,7 +90,7 @@ function tablesOf(rows: readonly Row[]): string {
  * Returns the reason why a measurement cannot run because Redis, etcd or PostgreSQL is missing, or null if it
  * can run.
  */
-function whyMissing(requirement: Requirement): string | null {
+export function whyMissing(requirement: Requirement): string | null {
   if (requirement === 'postgres')
     return spawnSync(postgresProgram('initdb'), ['--version']).status === 0
       ? null

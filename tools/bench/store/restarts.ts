@@ -105,7 +105,7 @@ async function killAndSave(cluster: KeyvalCluster, folder: string): Promise<() =
 }
 
 /** Writes a Redis dump of the data set, and returns the options with which a server loads it. */
-async function saveDump(folder: string, data: DataSet): Promise<string[]> {
+export async function saveDump(folder: string, data: DataSet): Promise<string[]> {
   const args = ['--dir', mkdtempSync(join(folder, 'redis-'))];
   await using redis = await RedisServer.start(args);
   await fillRedis(redis, data);

@@ -51,6 +51,8 @@ export interface KeyvalOptions {
   readonly database?: 'sqlite' | 'postgres';
   /** Command-line options for the Node.js executable that runs each keyval node. */
   readonly execArgv?: readonly string[];
+  /** More options for every node. */
+  readonly args?: readonly string[];
   readonly mergeBySize?: boolean;
   /** The node program. The default is this checkout's build. */
   readonly entry?: string;
@@ -79,6 +81,7 @@ export class KeyvalCluster extends ProcessCluster {
       addresses: await freeAddresses(nodes, port),
       folder: mkdtempSync(join(folder, 'keyval-')),
       entry: options.entry ?? builtEntry(),
+      args: options.args ?? [],
       ownArgs: prepared.argsOf,
       execArgv,
       hasState,
