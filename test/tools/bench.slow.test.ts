@@ -70,11 +70,6 @@ test.serial(
   },
 );
 
-test.serial('the schedules benchmark reports memory, CPU time and runs', async (t) => {
-  const { stdout } = await tool('bench/schedules.ts', '--schedules 10 --seconds 0.3 --alone --port 23195');
-  t.regex(stdout, /this checkout \|( +[\d.]+ \(-?[\d.]+\) \|){2}( +[\d.]+ \|){3}/);
-});
-
 test.serial('the busy-key benchmark checks the order of its calls and reports their latency', async (t) => {
   const { stdout } = await tool('bench/busy-key.ts', '--rate 400 --seconds 0.25 --warm-up 0.25 --port 23190');
   t.regex(stdout, /^200 calls at 400 a second, 0 failed or out of order\nlatency in ms: p50 \d/);

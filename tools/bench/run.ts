@@ -4,30 +4,18 @@ import { decimal, runTool, usage } from '../options.ts';
 const SUITES: Readonly<Record<string, readonly [program: string, about: string]>> = {
   cluster: ['./bench.ts', 'throughput and latency of three nodes, optionally compared with Redis'],
   table: ['./table/table-bench.ts', 'the CPU time of every feature through every interface, beside Redis or etcd'],
-  store: [
-    './store/store-bench.ts',
-    'fixed rates, full load, merges, listing, restart and bulk transfers, compared with Redis and etcd',
-  ],
-  coordination: [
-    './coordination/coordination-bench.ts',
-    'transactions and watches compared with etcd, semaphores with Redis, and watchers in a failover',
-  ],
+  store: ['./store/store-bench.ts', 'fixed rates, full load, merges and restarts, compared with Redis and etcd'],
+  'watch-failover': ['./watch-failover/watch-failover-bench.ts', 'the recovery and memory of many watchers'],
   scale: ['./scale/scale-bench.ts', 'millions of keys, and many locks and clients, beside Redis and etcd'],
   release: ['./release.ts', 'requests, Redis commands and a restart, compared with the newest release'],
-  partition: ['./partition.ts', 'keys in one partition, compared with keys that are spread over 32'],
-  collections: ['./collections.ts', 'the cost of an edit by the size of its Redis collection'],
   'longest-step': ['./longest-step.ts', 'the longest step of a large partition'],
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
-  http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
   redis: ['./redis.ts', 'Redis clients on keyval, compared with Redis'],
   'redis-import': ['./redis-import.ts', 'the speed, memory and result of an import from Redis'],
   dashboard: ['./dashboard.ts', "the dashboard's load times and its CPU cost, with many keys and locks"],
-  usage: ['./usage.ts', 'the accuracy and cost of keyval usage, compared with a backup'],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
   'busy-key': ['./busy-key.ts', 'alternating writes and reads of one key at a fixed rate'],
-  schedules: ['./schedules.ts', 'the memory and CPU time of many schedules, compared with two releases'],
   eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
-  policies: ['./policies.ts', 'the cost of a put with quotas and with a history'],
   sizing: ['./sizing.ts', "the memory of two clusters, compared with the manual's formula"],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
@@ -45,7 +33,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
 const ROUND_TRIP_HELP = 'delays the packets between all clients and servers, including Redis and etcd';
 
 const list = Object.entries(SUITES)
-  .map(([name, [, about]]) => `  ${name.padEnd(12)} ${about}\n`)
+  .map(([name, [, about]]) => `  ${name.padEnd(14)} ${about}\n`)
   .join('');
 const first = process.argv[2] ?? '-';
 const name = first.startsWith('-') ? 'cluster' : (process.argv.splice(2, 1)[0] as string);

@@ -38,7 +38,7 @@ needs(
   );
   t.notRegex(stdout, /NaN|∞/);
   const rows = rowsOf('measure');
-  t.is(rows.length, 43);
+  t.is(rows.length, 33);
   // These rounds can end before a store writes, and there is no ratio to zero bytes.
   for (const row of rows.filter((one) => !/ bytes .*\| +0\.000 \| +none +\|$/.test(one)))
     t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/, stdout);

@@ -1,4 +1,4 @@
-/** The common parts of the store and coordination benchmarks, which run groups of measurements and print one report. */
+/** The common parts of the benchmarks that run groups of measurements and print one report. */
 import { spawnSync } from 'node:child_process';
 import { isEtcdInstalled } from '../../etcd.ts';
 import { currentMachine, digits, machineText, medianOf, ratiosOf, spreadOf, spreadText, table } from '../../figures.ts';
@@ -53,7 +53,7 @@ export interface Group<S> {
 }
 
 /** Runs the named groups of measurements and prints the results. Skips a group whose requirements are not met. */
-export async function measureGroups<S extends Settings>(
+export async function measureGroups<S>(
   groups: Readonly<Record<string, Group<S>>>,
   names: readonly string[],
   settings: S,

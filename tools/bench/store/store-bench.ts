@@ -1,62 +1,21 @@
 /**
- * `npm run bench -- store`: compares requests, merges, listings, restarts, bulk transfers and idle CPU usage with Redis
- * and etcd. It starts all servers itself, and reports which measurements it skipped because a program is missing.
+ * `npm run bench -- store`: compares requests, merges and restarts with Redis and etcd. It starts all servers itself,
+ * and reports which measurements it skipped because a program is missing.
  */
 
 import { tmpdir } from 'node:os';
-import { setTimeout as delay } from 'node:timers/promises';
 import { buildEntry, builtEntry } from '../../cluster/checkout.ts';
-import { EtcdCluster } from '../../etcd.ts';
 import { decimal, flag, integer, integers, runTool, someOf, text } from '../../options.ts';
-import { threadsCpuMs } from '../../proc.ts';
-import { type Comparison, type Group, measureGroups, type Settings } from './comparison.ts';
+import { type Group, measureGroups } from './comparison.ts';
 import { DataSet } from './data-set.ts';
-import { comparePageCost, comparePrefixListing } from './listing.ts';
 import { compareFirstCalls, compareSizes, compareSmallStores, compareSteadyPuts } from './merging.ts';
 import { compareSystems } from './overview.ts';
 import { comparePostgres } from './postgres.ts';
 import type { WriteSettings } from './puts.ts';
 import { compareKill, compareRecovery, compareRestart } from './restarts.ts';
-import { KeyvalCluster, prepareRun } from './systems.ts';
-import { compareBackupAndRestore, compareImport } from './transfers.ts';
-
-/**
- * A round of the idle CPU measurement lasts this many times longer than a round of the other measurements, so that it
- * includes infrequent background work.
- */
-const ROUND_FACTOR = 5;
-/**
- * The number of rounds to wait before idle CPU usage is measured, so that the servers can finish starting and Node.js
- * can compile their code.
- */
-const WARM_UP_ROUNDS = 3;
-
-/** Measures the CPU usage of idle three-node clusters, which all run at the same time. */
-async function compareIdleCpu({ folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
-  await using etcd = await EtcdCluster.start(folder);
-  await using plain = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
-  await using stored = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port });
-  const idleMs = ROUND_FACTOR * roundMs;
-  await delay(WARM_UP_ROUNDS * idleMs);
-  const percents = async ({ pids }: { readonly pids: readonly number[] }): Promise<number[]> => {
-    const all: number[] = [];
-    while (all.length < rounds) {
-      const [cpuMs, startMs] = [threadsCpuMs(pids), performance.now()];
-      await delay(idleMs);
-      all.push((100 * (threadsCpuMs(pids) - cpuMs)) / (performance.now() - startMs) / pids.length);
-    }
-    return all;
-  };
-  const [ofEtcd, withoutStore, withStore] = await Promise.all([percents(etcd), percents(plain), percents(stored)]);
-  return [
-    ['idle node: % of a core', withoutStore, 'etcd', ofEtcd],
-    ['idle node with SQLite: % of a core', withStore, 'etcd', ofEtcd],
-  ];
-}
+import { prepareRun } from './systems.ts';
 
 const GROUPS: Readonly<Record<string, Group<WriteSettings>>> = {
-  prefix: { requires: ['etcd'], run: comparePrefixListing },
-  page: { run: comparePageCost },
   restart: { requires: ['redis'], run: compareRestart },
   kill: { requires: ['redis'], run: compareKill },
   overview: { requires: ['redis', 'etcd'], run: compareSystems },
@@ -66,19 +25,16 @@ const GROUPS: Readonly<Record<string, Group<WriteSettings>>> = {
   start: { run: compareFirstCalls },
   postgres: { requires: ['postgres'], run: comparePostgres },
   size: { run: compareSizes },
-  import: { run: compareImport },
-  backup: { requires: ['redis'], run: compareBackupAndRestore },
-  idle: { requires: ['etcd'], run: compareIdleCpu },
 };
 
 await runTool(
   {
     name: 'bench -- store',
-    about: 'Compares requests, merges, listings, restarts, bulk transfers and idle CPU usage with Redis and etcd.',
+    about: 'Compares requests, merges and restarts with Redis and etcd.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
       keys: integer(
-        'the number of keys; page and size also use a tenth of it, and start makes half as many calls',
+        'the number of keys; size also uses a tenth of it, and start makes half as many calls',
         1_000_000,
         1000,
         10_000_000,

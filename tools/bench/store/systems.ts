@@ -17,7 +17,7 @@ import { usage } from '../../options.ts';
 import { untilIdle } from '../../proc.ts';
 import type { RedisServer } from '../../redis.ts';
 import type { Settings } from './comparison.ts';
-import { DataSet, valueFor } from './data-set.ts';
+import { type DataSet, valueFor } from './data-set.ts';
 import { onRandomKey } from './puts.ts';
 
 /** The sizes of the files `lock-reserve-*` in a state directory. */
@@ -182,17 +182,6 @@ export async function openFilled(
   await cluster.fill(data);
   const client = stack.use(await cluster.connect());
   return { cluster, client, size: data.size, put: onRandomKey(data, (key, value) => client.put(key, value)) };
-}
-
-/** Starts one cluster with the data set and one with a tenth of it, to show how timings depend on the key count. */
-export async function openLargeAndSmall(
-  stack: AsyncDisposableStack,
-  settings: Settings,
-): Promise<[large: FilledCluster, small: FilledCluster]> {
-  const { data, folder } = settings;
-  const open = (keys: DataSet): Promise<FilledCluster> =>
-    openFilled(stack, { ...settings, data: keys }, { store: 'none' });
-  return [await open(data), await open(new DataSet(Math.floor(data.size / 10), folder))];
 }
 
 /** Loads the data set with `redis-cli --pipe`. */

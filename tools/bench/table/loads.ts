@@ -69,7 +69,11 @@ export function addressOf(endpoints: readonly string[], index = 0): { host: stri
 type ConnectionOptions = Pick<RedisOptions, 'db' | 'enableAutoPipelining'>;
 
 /** Opens a connection to one of the endpoints, by default to database 1. It fails instead of reconnecting. */
-export async function connectRedis(endpoints: readonly string[], index = 0, options?: ConnectionOptions): Promise<Redis> {
+export async function connectRedis(
+  endpoints: readonly string[],
+  index = 0,
+  options?: ConnectionOptions,
+): Promise<Redis> {
   const settings = { db: 1, lazyConnect: true, retryStrategy: () => null, connectTimeout: 60_000 };
   const redis = new Redis({ ...addressOf(endpoints, index), ...settings, ...options });
   await redis.connect();

@@ -76,7 +76,14 @@ export class Systems implements AsyncDisposable {
     const tls = hasTls ? await this.#once('certificates', async () => new Certificates()) : null;
     const { pids, endpoints } = await this.#once(`${checkout}, TLS: ${hasTls}`, () => {
       const store: Configuration = hasStore ? DEFAULT_STORE : { store: 'none' };
-      return KeyvalCluster.open({ ...store, nodes: 3, folder, port, entry: builtEntry(checkout), args: tls?.args ?? [] });
+      return KeyvalCluster.open({
+        ...store,
+        nodes: 3,
+        folder,
+        port,
+        entry: builtEntry(checkout),
+        args: tls?.args ?? [],
+      });
     });
     const load: Keyval['load'] = (file) => import(pathToFileURL(join(checkout, '.dist', file)).href);
     const library = await load<typeof import('../../../src/client.ts')>('client.js');
@@ -97,11 +104,19 @@ export class Systems implements AsyncDisposable {
   /** Returns a Redis primary with two replicas. */
   async redis(stack: AsyncDisposableStack): Promise<System> {
     const { hasStore } = this.#settings;
-    const args = ['--appendonly', hasStore ? 'yes' : 'no', '--appendfsync', 'always', '--repl-diskless-sync-delay', '0'];
+    const args = [
+      '--appendonly',
+      hasStore ? 'yes' : 'no',
+      '--appendfsync',
+      'always',
+      '--repl-diskless-sync-delay',
+      '0',
+    ];
     const primary = await this.#once('Redis', () => RedisServer.start(args));
     const pids = [primary.pid];
     while (pids.length <= REDIS_REPLICAS) {
-      const start = (): Promise<RedisServer> => RedisServer.start([...args, '--replicaof', '127.0.0.1', `${primary.port}`]);
+      const start = (): Promise<RedisServer> =>
+        RedisServer.start([...args, '--replicaof', '127.0.0.1', `${primary.port}`]);
       pids.push((await this.#once(`Redis replica ${pids.length}`, start)).pid);
     }
     await until(async () => (await primary.client.wait(REDIS_REPLICAS, 100)) === REDIS_REPLICAS, {

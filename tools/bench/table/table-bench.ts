@@ -46,7 +46,12 @@ await runTool(
       against: text('path of another built checkout to compare with this one', null),
       rounds: integer('the number of slices of each system', 5),
       seconds: decimal('the duration of a slice', 0.2, 600),
-      warmUp: decimal("the seconds of load before a row's first slice; with fewer, V8 has not optimized the code", 4, 600, 0),
+      warmUp: decimal(
+        "the seconds of load before a row's first slice; with fewer, V8 has not optimized the code",
+        4,
+        600,
+        0,
+      ),
       keys: integer('the number of keys of the rows that move an entire data set', 200_000, 1000, 10_000_000),
       folder: text('where to create temporary files; its disk determines the durable writes', tmpdir()),
       port: integer('the first port to try', 24_300, 1, 65_000),

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import KeyvRedis from '@keyv/redis';
 import { RedisStore } from 'connect-redis';
-import type { SessionData, Store } from 'express-session';
+import type { Store } from 'express-session';
 import { Keyv } from 'keyv';
 import { createClient } from 'redis';
 import { createStorage, type Driver } from 'unstorage';
@@ -16,21 +16,30 @@ import { flexibleLimiter } from './recipes.ts';
 
 const FASTIFY_ADAPTER = 'adapters/fastify-session.js';
 
-async function readMostly(get: (key: string) => Promise<unknown>, set: (key: string) => Promise<unknown>): Promise<Run> {
+async function readMostly(
+  get: (key: string) => Promise<unknown>,
+  set: (key: string) => Promise<unknown>,
+): Promise<Run> {
   await fill(set);
   return repeat(CALLERS, (index) => (index % 5 ? get : set)(keyAt(index)));
 }
 
 function useKeyv(cache: Keyv): Promise<Run> {
-  return readMostly((key) => cache.get(key), (key) => cache.set(key, VALUE, TTL_MS));
+  return readMostly(
+    (key) => cache.get(key),
+    (key) => cache.set(key, VALUE, TTL_MS),
+  );
 }
 
 function useStorage(driver: Driver, stack: AsyncDisposableStack): Promise<Run> {
   const storage = stack.adopt(createStorage({ driver }), (created) => created.dispose());
-  return readMostly((key) => storage.getItem(key), (key) => storage.setItem(key, VALUE));
+  return readMostly(
+    (key) => storage.getItem(key),
+    (key) => storage.setItem(key, VALUE),
+  );
 }
 
-function newSession(): SessionData {
+function newSession(): { cookie: { originalMaxAge: number; maxAge: number; expires: Date } } {
   const cookie = { originalMaxAge: TTL_MS, maxAge: TTL_MS, expires: new Date(Date.now() + TTL_MS) };
   return Object.assign({ cookie }, { user: VALUE });
 }
@@ -56,7 +65,8 @@ const redisKeyv: Job = ({ endpoints, stack }) =>
   useKeyv(stack.adopt(new Keyv(new KeyvRedis(`redis://${endpoints[0]}/1`)), (cache) => cache.disconnect()));
 
 const expressSessions: Job<Keyval> = async ({ kv, load }) => {
-  const adapter = await load<typeof import('../../../../src/adapters/express-session.ts')>('adapters/express-session.js');
+  const adapter =
+    await load<typeof import('../../../../src/adapters/express-session.ts')>('adapters/express-session.js');
   return await useSessions(new adapter.KeyvalSessionStore(kv));
 };
 
@@ -80,7 +90,9 @@ const redisSessions: Job = async ({ endpoints, stack }) => {
 };
 
 const rateLimitStore: Job<Keyval> = async ({ kv, load }) => {
-  const adapter = await load<typeof import('../../../../src/adapters/express-rate-limit.ts')>('adapters/express-rate-limit.js');
+  const adapter = await load<typeof import('../../../../src/adapters/express-rate-limit.ts')>(
+    'adapters/express-rate-limit.js',
+  );
   const store = new adapter.KeyvalRateLimitStore(kv);
   store.init({ windowMs: 60_000 });
   return repeat(CALLERS, (index) => store.increment(`${index % KEYS}`));

@@ -8,7 +8,13 @@ import { NATIVE_PUT } from './keys.ts';
 import { lockOwnKeys, rateLimiter } from './recipes.ts';
 
 /** Sends a request to the endpoint that `index` selects, and returns the body. Throws if the status is an error. */
-type Send = (index: number, method: string, path: string, body?: Buffer | string, headers?: OutgoingHttpHeaders) => Promise<Buffer>;
+type Send = (
+  index: number,
+  method: string,
+  path: string,
+  body?: Buffer | string,
+  headers?: OutgoingHttpHeaders,
+) => Promise<Buffer>;
 
 function openHttp({ endpoints, stack }: System): Send {
   const agent = stack.adopt(new Agent({ keepAlive: true }), (opened) => opened.destroy());
@@ -17,7 +23,8 @@ function openHttp({ endpoints, stack }: System): Send {
     const sent = request({ ...addresses[index % addresses.length], agent, method, path, headers }).end(body);
     const [response] = (await once(sent, 'response')) as [IncomingMessage];
     const received = Buffer.concat(await response.toArray());
-    if ((response.statusCode as number) >= 300) throw new Error(`${method} ${path}: ${response.statusCode} ${received}`);
+    if ((response.statusCode as number) >= 300)
+      throw new Error(`${method} ${path}: ${response.statusCode} ${received}`);
     return received;
   };
 }
@@ -41,7 +48,9 @@ const lock: Job = (system) => {
 
 const limit: Job = (system) => {
   const send = openHttp(system);
-  return repeat(CALLERS, (index) => send(index, 'POST', `/limits/http?id=${index % KEYS}&limit=1000000&windowMs=60000`));
+  return repeat(CALLERS, (index) =>
+    send(index, 'POST', `/limits/http?id=${index % KEYS}&limit=1000000&windowMs=60000`),
+  );
 };
 
 const atomic: Job = (system) => {

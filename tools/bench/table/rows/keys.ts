@@ -2,7 +2,22 @@
 import type { Client, ConnectOptions, PolicyChange } from '../../../../src/client.ts';
 import { runLoops } from '../../../load.ts';
 import {
-  CALLERS, type Command, exec, fill, freshName, KEYS, keyAt, repeat, SIZES, type Size, scatter, TTL_MS, textOf, times, VALUE, viaRedis,
+  CALLERS,
+  type Command,
+  exec,
+  fill,
+  freshName,
+  KEYS,
+  keyAt,
+  repeat,
+  SIZES,
+  type Size,
+  scatter,
+  TTL_MS,
+  textOf,
+  times,
+  VALUE,
+  viaRedis,
 } from '../loads.ts';
 import { type Job, onEtcd, onKeyval, onRedis, type Row, row, type Side } from '../row.ts';
 import type { Etcd, Keyval } from '../systems.ts';
@@ -55,10 +70,18 @@ function routeRows(name: string, jobOf: typeof get): Row[] {
   const through = (connect: (keyval: Keyval) => Promise<Client>): Job<Keyval> => {
     return async (keyval) => jobOf()({ ...keyval, kv: await connect(keyval) });
   };
-  const webSocket = through(({ connect, endpoints }) => connect({}, endpoints.map((endpoint) => `ws://${endpoint}`)));
+  const webSocket = through(({ connect, endpoints }) =>
+    connect(
+      {},
+      endpoints.map((endpoint) => `ws://${endpoint}`),
+    ),
+  );
   const relayed = through(async ({ kv, connect, endpoints }) => {
     const { primary } = await kv.locate(keyAt(0));
-    return await connect({ directRouting: false }, endpoints.filter((endpoint) => endpoint !== primary));
+    return await connect(
+      { directRouting: false },
+      endpoints.filter((endpoint) => endpoint !== primary),
+    );
   });
   return [
     row(`websocket ${name}`, webSocket, native),
@@ -100,7 +123,12 @@ const WATCHED_TRANSFER: Command = {
   async call(redis, _, loop) {
     const [from, to] = pairOf(loop);
     const [, [debit, credit]] = await Promise.all([redis.watch(from, to), redis.mget(from, to)]);
-    await exec(redis.multi().set(from, Number(debit) - 1).set(to, Number(credit) + 1));
+    await exec(
+      redis
+        .multi()
+        .set(from, Number(debit) - 1)
+        .set(to, Number(credit) + 1),
+    );
   },
 };
 
@@ -178,7 +206,11 @@ export const keyRows: readonly Row[] = [
     row(`native put ${size.label}`, putBytes(size), onRedis(transfer('SET', size))),
   ]),
   // Values above 64 KiB take another path.
-  row('native put 66 kB', putBytes({ bytes: 66_000, callers: 6, keys: 60 }), onKeyval('native put 65 kB', putBytes({ bytes: 65_000, callers: 6, keys: 61 }))),
+  row(
+    'native put 66 kB',
+    putBytes({ bytes: 66_000, callers: 6, keys: 60 }),
+    onKeyval('native put 65 kB', putBytes({ bytes: 65_000, callers: 6, keys: 61 })),
+  ),
   row('native get, one caller', get(1), onRedis(viaRedis('one', GET))),
   row('native put, one caller', put(1), onRedis(viaRedis('one', SET))),
   row('native get, beside etcd', get(), onEtcd(etcdGet)),

@@ -12,7 +12,12 @@ import type { Etcd, Keyval, System } from '../systems.ts';
 const BATCH = 20;
 
 /** Starts the receivers of the channel or key `name`, and returns the function that sends a message to them. */
-type Listen<S> = (system: S, name: string, onMessage: () => void, onError: (error: unknown) => void) => Promise<(text: string) => Promise<unknown>>;
+type Listen<S> = (
+  system: S,
+  name: string,
+  onMessage: () => void,
+  onError: (error: unknown) => void,
+) => Promise<(text: string) => Promise<unknown>>;
 
 function fanOut<S extends System>(receivers: number, listen: Listen<S>): Job<S> {
   return async (system) => {

@@ -115,11 +115,13 @@ const redisProgram: Job = (system) =>
 
 const EMPTY_PROGRAM = withoutServers('empty program', (system) => runModule(system, ''));
 
-const idle: Job = ({ pids }) => async (durationMs) => {
-  const [readCpuMs, startMs] = [startCpuClock(pids), performance.now()];
-  await delay(IDLE_FACTOR * durationMs);
-  return { count: (pids.length * (performance.now() - startMs)) / 1000, serverMs: readCpuMs() };
-};
+const idle: Job =
+  ({ pids }) =>
+  async (durationMs) => {
+    const [readCpuMs, startMs] = [startCpuClock(pids), performance.now()];
+    await delay(IDLE_FACTOR * durationMs);
+    return { count: (pids.length * (performance.now() - startMs)) / 1000, serverMs: readCpuMs() };
+  };
 
 export const idleRow: Row = row('idle node, per second', idle, onEtcd(idle));
 
@@ -127,8 +129,16 @@ export const programRows: readonly Row[] = [
   row('start of the CLI: put', ({ command }) => repeat(1, () => command('put', 'a', 'b')), EMPTY_PROGRAM),
   row('start of the CLI: lock', ({ command }) => repeat(1, () => command('lock', 'a', '--', 'true')), EMPTY_PROGRAM),
   row('start of a program: import, connect, put', keyvalProgram, onRedis(redisProgram)),
-  row('start of a node', startNode, onRedis(() => startRedis([], 1))),
-  row('restart of one node, per key', restartNode, onRedis(async ({ folder, data }) => startRedis(await saveDump(folder, data), data.size))),
+  row(
+    'start of a node',
+    startNode,
+    onRedis(() => startRedis([], 1)),
+  ),
+  row(
+    'restart of one node, per key',
+    restartNode,
+    onRedis(async ({ folder, data }) => startRedis(await saveDump(folder, data), data.size)),
+  ),
   row('import, per key', (keyval) => perKey(keyval, () => importKeys(keyval)), onRedis(redisImport)),
   redisRow('redis-cli --pipe, per key', redisImport),
   row('export, per key', save('export'), onRedis(redisSave)),

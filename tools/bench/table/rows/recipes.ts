@@ -5,7 +5,20 @@ import { RateLimiterRedis } from 'rate-limiter-flexible';
 import { Mutex, Semaphore } from 'redis-semaphore';
 import type { Client } from '../../../../src/client.ts';
 import { until } from '../../../until.ts';
-import { CALLERS, type Command, fill, freshName, KEYS, keyAt, openRedis, repeat, TTL_MS, times, VALUE, viaRedis } from '../loads.ts';
+import {
+  CALLERS,
+  type Command,
+  fill,
+  freshName,
+  KEYS,
+  keyAt,
+  openRedis,
+  repeat,
+  TTL_MS,
+  times,
+  VALUE,
+  viaRedis,
+} from '../loads.ts';
 import { type Job, onEtcd, onKeyval, onRedis, type Row, type RowOptions, redisRow, row, type Side } from '../row.ts';
 import type { Etcd, Keyval } from '../systems.ts';
 import { GET } from './redis.ts';
@@ -99,8 +112,10 @@ function repeated(call: (kv: Client, key: string) => Promise<unknown>): Job<Keyv
   };
 }
 
-const cached = (kv: Client, key: string, ttlMs = TTL_MS): Promise<unknown> => kv.cached(`cached/${key}`, { ttlMs }, () => VALUE);
-const idempotent = (kv: Client, id: string, ttlMs = TTL_MS): Promise<unknown> => kv.idempotent(`done/${id}`, { ttlMs }, () => VALUE);
+const cached = (kv: Client, key: string, ttlMs = TTL_MS): Promise<unknown> =>
+  kv.cached(`cached/${key}`, { ttlMs }, () => VALUE);
+const idempotent = (kv: Client, id: string, ttlMs = TTL_MS): Promise<unknown> =>
+  kv.idempotent(`done/${id}`, { ttlMs }, () => VALUE);
 const HAS_IDEMPOTENT: RowOptions = { isSupported: ({ kv }) => 'idempotent' in kv };
 
 const CACHE_MISS: Command = {
@@ -124,24 +139,70 @@ export const recipeRows: readonly Row[] = [
   row('lock', lockOwnKeys(), redisSemaphore(CALLERS, ownMutex)),
   row('lock, beside etcd', lockOwnKeys(), onEtcd(etcdLock)),
   row('lock, one caller', lockOwnKeys(1), redisSemaphore(1, ownMutex)),
-  row('lock, 16 contend', calling(CONTENDERS, (kv) => kv.lock('wanted', doNothing)), redisSemaphore(CONTENDERS, (redis) => ownMutex(redis, 0))),
-  row('lock of three keys', calling(CALLERS, (kv, _, loop) => kv.lock(times(3, (key) => `group:${loop}:${key}`), doNothing)), NATIVE_LOCK),
-  row('lock with a fenced put', calling(CALLERS, (kv, index, loop) => kv.lock(`fenced:${loop}`, (lock) => lock.put(`${index}`))), NATIVE_LOCK),
-  row('tryLock', calling(CALLERS, async (kv, _, loop) => (await kv.tryLock(`try:${loop}`))?.release()), NATIVE_LOCK),
-  row('Web Lock', calling(CALLERS, (kv, _, loop) => kv.lockManager('web').request(`${loop}`, doNothing)), NATIVE_LOCK),
+  row(
+    'lock, 16 contend',
+    calling(CONTENDERS, (kv) => kv.lock('wanted', doNothing)),
+    redisSemaphore(CONTENDERS, (redis) => ownMutex(redis, 0)),
+  ),
+  row(
+    'lock of three keys',
+    calling(CALLERS, (kv, _, loop) =>
+      kv.lock(
+        times(3, (key) => `group:${loop}:${key}`),
+        doNothing,
+      ),
+    ),
+    NATIVE_LOCK,
+  ),
+  row(
+    'lock with a fenced put',
+    calling(CALLERS, (kv, index, loop) => kv.lock(`fenced:${loop}`, (lock) => lock.put(`${index}`))),
+    NATIVE_LOCK,
+  ),
+  row(
+    'tryLock',
+    calling(CALLERS, async (kv, _, loop) => (await kv.tryLock(`try:${loop}`))?.release()),
+    NATIVE_LOCK,
+  ),
+  row(
+    'Web Lock',
+    calling(CALLERS, (kv, _, loop) => kv.lockManager('web').request(`${loop}`, doNothing)),
+    NATIVE_LOCK,
+  ),
   semaphoreRow('free', 64),
   semaphoreRow('16 contend for 4', 4),
-  row('lead and resign', calling(CALLERS, (kv, _, loop) => kv.lead(`leader:${loop}`, { value: VALUE }, doNothing)), NATIVE_LOCK),
-  row('register and close', calling(CALLERS, async (kv, _, loop) => (await kv.register(`service/${loop}`, VALUE)).close()), NATIVE_LOCK),
+  row(
+    'lead and resign',
+    calling(CALLERS, (kv, _, loop) => kv.lead(`leader:${loop}`, { value: VALUE }, doNothing)),
+    NATIVE_LOCK,
+  ),
+  row(
+    'register and close',
+    calling(CALLERS, async (kv, _, loop) => (await kv.register(`service/${loop}`, VALUE)).close()),
+    NATIVE_LOCK,
+  ),
   ...[8, 256].map((participants) => row(`barrier of ${participants}, per caller`, barrier(participants), NATIVE_LOCK)),
   row('latch', latch, NATIVE_LOCK),
   row('rate limiter, fixed-window', rateLimiter('fixed-window'), onRedis(flexibleLimiter)),
   row('rate limiter, token-bucket', rateLimiter('token-bucket'), onRedis(flexibleLimiter)),
   redisRow('redis rate-limiter-flexible', flexibleLimiter),
   row('schedule, per run', schedule, NATIVE_LOCK, { isContinuous: true }),
-  row('oncePer, first call', calling(CALLERS, (kv) => kv.oncePer(freshName(), { periodMs: TTL_MS }, doNothing)), NATIVE_LOCK),
+  row(
+    'oncePer, first call',
+    calling(CALLERS, (kv) => kv.oncePer(freshName(), { periodMs: TTL_MS }, doNothing)),
+    NATIVE_LOCK,
+  ),
   row('cached, hit', repeated(cached), onRedis(viaRedis('pipe', GET))),
-  row('cached, miss', calling(CALLERS, (kv) => cached(kv, freshName(), SHORT_TTL_MS)), onRedis(viaRedis('pipe', CACHE_MISS))),
-  row('idempotent, first call', calling(CALLERS, (kv) => idempotent(kv, freshName(), SHORT_TTL_MS)), onRedis(viaRedis('pipe', CLAIM_AND_STORE)), HAS_IDEMPOTENT),
+  row(
+    'cached, miss',
+    calling(CALLERS, (kv) => cached(kv, freshName(), SHORT_TTL_MS)),
+    onRedis(viaRedis('pipe', CACHE_MISS)),
+  ),
+  row(
+    'idempotent, first call',
+    calling(CALLERS, (kv) => idempotent(kv, freshName(), SHORT_TTL_MS)),
+    onRedis(viaRedis('pipe', CLAIM_AND_STORE)),
+    HAS_IDEMPOTENT,
+  ),
   row('idempotent, duplicate', repeated(idempotent), onRedis(viaRedis('pipe', GET)), HAS_IDEMPOTENT),
 ];

@@ -3,8 +3,25 @@ import { hash } from 'node:crypto';
 import type { Redis } from 'ioredis';
 import { runLoops } from '../../../load.ts';
 import {
-  addressOf, type Command, connectRedis, exec, fill, freshName, KEYS, keyAt, type Mode, openRedis, repeat, SIZES, type Size,
-  scatter, TTL_MS, textOf, times, VALUE, viaRedis,
+  addressOf,
+  type Command,
+  connectRedis,
+  exec,
+  fill,
+  freshName,
+  KEYS,
+  keyAt,
+  type Mode,
+  openRedis,
+  repeat,
+  SIZES,
+  type Size,
+  scatter,
+  TTL_MS,
+  textOf,
+  times,
+  VALUE,
+  viaRedis,
 } from '../loads.ts';
 import { type Job, onRedis, type Row, redisRow, row } from '../row.ts';
 import { type Keyval, runProgram } from '../systems.ts';
@@ -110,7 +127,13 @@ const COMMANDS: Readonly<Record<string, Command>> = {
   'Lua limiter': LUA_LIMITER,
   'Lua limiter one key': { ...LUA_LIMITER, call: (redis) => LUA_LIMITER.call(redis, 0, 0) },
   'MULTI INCR EXPIRE': {
-    call: (redis, index) => exec(redis.multi().incr(`m:${index % KEYS}`).expire(`m:${index % KEYS}`, TTL_MS / 1000)),
+    call: (redis, index) =>
+      exec(
+        redis
+          .multi()
+          .incr(`m:${index % KEYS}`)
+          .expire(`m:${index % KEYS}`, TTL_MS / 1000),
+      ),
   },
   PUBLISH: { call: (redis) => redis.publish('no-subscribers', VALUE) },
   ...collectionCommands(10, KEYS),
@@ -118,7 +141,16 @@ const COMMANDS: Readonly<Record<string, Command>> = {
 };
 
 /** The commands that also run in database 0, whose keys are spread over all partitions, and through a single node. */
-const COMMON = ['GET', 'SET', 'GET and SET 80:20', 'MGET 10', 'Lua limiter', 'MULTI INCR EXPIRE', 'HSET 10', 'ZADD 10000'];
+const COMMON = [
+  'GET',
+  'SET',
+  'GET and SET 80:20',
+  'MGET 10',
+  'Lua limiter',
+  'MULTI INCR EXPIRE',
+  'HSET 10',
+  'ZADD 10000',
+];
 
 /** Runs a job with all its connections to the primary of database 1, or to one of its backups. */
 function throughNode(role: 'primary' | 'backup', job: Job): Job<Keyval> {
@@ -146,7 +178,8 @@ export function scan(pageSize: number, readsValues: boolean): Job {
     const redis = await openRedis(system, 0, { db: 2, enableAutoPipelining: true });
     await fill((key) => redis.set(key, VALUE), LISTED_KEYS);
     const list = async (): Promise<void> => {
-      for await (const keys of redis.scanStream({ count: pageSize })) if (readsValues && keys.length > 0) await redis.mget(keys);
+      for await (const keys of redis.scanStream({ count: pageSize }))
+        if (readsValues && keys.length > 0) await redis.mget(keys);
     };
     return repeat(1, list, LISTED_KEYS);
   };

@@ -1,19 +1,21 @@
 /**
- * Measures how long many watchers take to recover after a node is killed. The victim is the node that is the primary of
- * the most partitions. The watchers run in a child process, so that they do not delay the measured requests.
+ * `npm run bench -- watch-failover`: measures how long many watchers take to recover after a node is killed. The victim
+ * is the node that is the primary of the most partitions. The watchers run in a child process, so that they do not
+ * delay the measured requests.
  */
 
+import { tmpdir } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/client.ts';
 import { Child } from '../../child.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { percentile } from '../../figures.ts';
 import { forEachItem, measureLatencies } from '../../load.ts';
+import { decimal, integer, runTool } from '../../options.ts';
 import { agentArg, settlingArgs, type Usage } from '../gc-watch.ts';
 import { secondsFor } from '../sampling.ts';
-import { byMeasure, type Figures, type Measurement } from '../store/comparison.ts';
-import { KeyvalCluster } from '../store/systems.ts';
-import type { Settings } from './coordination-bench.ts';
+import { byMeasure, type Figures, type Measurement, measureGroups } from '../store/comparison.ts';
+import { KeyvalCluster, prepareRun } from '../store/systems.ts';
 import type { Recovery, WatchersRequest } from './watchers.ts';
 
 const EVENTS_BEFORE_KILL = 4;
@@ -24,15 +26,42 @@ const OTHER_LOOPS = 4;
 /** A node updates its memory statistics only periodically, so the benchmark waits this long for a new value. */
 const ACCOUNTING_MS = 1200;
 
+interface Settings {
+  readonly folder: string;
+  readonly port: number;
+  readonly rounds: number;
+  readonly roundMs: number;
+  readonly watchers: number;
+}
+
 interface Memory {
   readonly accounted: number;
   readonly 'heap and buffers': number;
   readonly resident: number;
 }
 
-export async function measureFailovers(settings: Settings): Promise<Measurement[]> {
+await runTool(
+  {
+    name: 'bench -- watch-failover',
+    about: 'Measures the memory of many watchers, and how long they take to recover after a node is killed.',
+    options: {
+      watchers: integer('the number of watchers', 10_000, 1, 16_000),
+      rounds: integer('the number of failovers, each with a new cluster', 3),
+      seconds: decimal('how long other requests are measured after the kill', 2, 600),
+      port: integer('the first port to try', 26_900, 1, 65_000),
+    },
+  },
+  async ({ seconds, ...options }) => {
+    const settings = { ...options, folder: prepareRun(tmpdir()), roundMs: seconds * 1000 };
+    const title = `Medians of ${options.rounds} failovers, with ranges in parentheses.`;
+    await measureGroups({ failover: { run: measureFailovers } }, ['failover'], settings, title);
+    return 0;
+  },
+);
+
+async function measureFailovers(settings: Settings): Promise<Measurement[]> {
   const rounds: Figures[] = [];
-  while (rounds.length < settings.failovers) rounds.push(await measureFailover(settings));
+  while (rounds.length < settings.rounds) rounds.push(await measureFailover(settings));
   return byMeasure(rounds);
 }
 
