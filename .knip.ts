@@ -27,7 +27,7 @@ const root = {
     'test/{{http,redis}/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',
     'tools/bench/{*/*-bench,watch-failover/watchers,scale/holders,growth/growth,micro/micro}.ts',
-    'tools/bench/{bench,busy-key,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,install,keyval,longest-step,peers,redis,redis-import,relay,release,size,sizing,wait-queues}.ts',
+    'tools/bench/{bench,busy-key,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,install,keyval,longest-step,peers,redis,release,size,sizing,wait-queues}.ts',
     'tools/{ci,smoke,ci/missing-packages,counts/run,mutants/seeds,package/wait-ready}.ts',
     'tools/test/{ava.config,batch,exit-watch,loop-delay,resolver,serial,stopwatch}.ts',
     'tools/transports/*.ts',

@@ -126,16 +126,10 @@ test.serial('`bench <suite>` runs that suite, and lists the available suites if 
   t.regex(error.message, /unknown suite 'toString'.*\n {2}cluster /s);
 });
 
-needs('redis').serial('the benchmark of an import from Redis finds every key unchanged at both sizes', async (t) => {
-  const { stdout } = await tool('bench/redis-import.ts', '--keys 200 --nodes 1');
-  t.regex(stdout, /^\W*20 .* 0\W*\n\W*200 .* 0\W*$/m);
-});
-
 needs('linux', 'redis').serial('the Redis benchmark measures pools and pipelines in database 1', async (t) => {
   const { stdout } = await tool('bench/redis.ts', '--keys 100 --loops 6 --rounds 1 --seconds 0.05 --warm-up 0.05');
-  for (const measure of ['get', 'set', 'mix', 'redlock', 'script'])
-    for (const connections of ['pool', 'pipeline'])
-      t.regex(stdout, new RegExp(`${measure}, ${connections}\\W+(one Redis|three Redis servers)\\W+[1-9]`));
+  for (const connections of ['pool', 'pipeline'])
+    t.regex(stdout, new RegExp(`mix, ${connections}\\W+one Redis\\W+[1-9]`));
   t.regex(stdout, /^Database 1,/m);
 });
 

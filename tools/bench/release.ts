@@ -19,7 +19,7 @@ const PARTS = {
     quick: '--starts 2 --pairs 1 --seconds 0.05 --warm-up 0.05 --keys 100',
   },
   redis: {
-    selection: '--measures mix',
+    selection: '--connections pool,pipeline',
     full: '--seconds 0.5',
     quick: '--rounds 1 --seconds 0.05 --warm-up 0.05 --keys 100',
   },

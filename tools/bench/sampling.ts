@@ -21,15 +21,6 @@ export async function alternate<Name extends string, Result>(
   return results;
 }
 
-/** Like `alternate`, but starts with an additional round whose results are discarded. */
-export async function alternateAfterWarmUp<Name extends string, Result>(
-  rounds: number,
-  measurements: Readonly<Record<Name, () => Promise<Result>>>,
-): Promise<Record<Name, Result[]>> {
-  await alternate(1, measurements);
-  return await alternate(rounds, measurements);
-}
-
 /** Returns the wall-clock time that `work` takes, in seconds. */
 export async function secondsFor(work: () => Promise<unknown>): Promise<number> {
   const startMs = performance.now();

@@ -6,7 +6,7 @@ import { builtEntry } from '../../../cluster/checkout.ts';
 import { processCpuMs, threadsCpuMs } from '../../../proc.ts';
 import { RedisServer } from '../../../redis.ts';
 import { saveDump } from '../../store/restarts.ts';
-import { KeyvalCluster } from '../../store/systems.ts';
+import { fillRedis, KeyvalCluster } from '../../store/systems.ts';
 import { addressOf, freshName, openRedis, repeat } from '../loads.ts';
 import { startCpuClock } from '../measure.ts';
 import { type Job, onEtcd, onRedis, type Row, type Run, redisRow, row, withoutServers } from '../row.ts';
@@ -44,6 +44,12 @@ function save(name: 'export' | 'backup'): Job<Keyval> {
     return perKey(keyval, () => keyval.command(name, '--prefix', PREFIX, join(keyval.folder, freshName())));
   };
 }
+
+const importFromRedis: Job<Keyval> = async (keyval) => {
+  const source = keyval.stack.use(await RedisServer.start());
+  await fillRedis(source, keyval.data);
+  return perKey(keyval, () => keyval.command('import', `redis://127.0.0.1:${source.port}/0`, '--redis-database', '4'));
+};
 
 const countUsage: Job<Keyval> = async (keyval) => {
   await importKeys(keyval);
@@ -140,6 +146,7 @@ export const programRows: readonly Row[] = [
     onRedis(async ({ folder, data }) => startRedis(await saveDump(folder, data), data.size)),
   ),
   row('import, per key', (keyval) => perKey(keyval, () => importKeys(keyval)), onRedis(redisImport)),
+  row('import from Redis, per key', importFromRedis, onRedis(redisImport)),
   redisRow('redis-cli --pipe, per key', redisImport),
   row('export, per key', save('export'), onRedis(redisSave)),
   row('backup, per key', save('backup'), onRedis(redisSave)),

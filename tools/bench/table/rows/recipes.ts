@@ -30,10 +30,12 @@ const SCHEDULE_PERIOD_MS = 1000;
 const SHORT_TTL_MS = 5000;
 const PATIENT = { acquireTimeout: 60_000, acquireAttemptsLimit: Number.POSITIVE_INFINITY };
 
+type Call = (kv: Client, index: number, loop: number) => Promise<unknown>;
+
 const doNothing = (): void => undefined;
 
 /** Returns a job in which concurrent callers share one client. */
-function calling(callers: number, call: (kv: Client, index: number, loop: number) => Promise<unknown>): Job<Keyval> {
+function calling(callers: number, call: Call): Job<Keyval> {
   return ({ kv }) => repeat(callers, (index, loop) => call(kv, index, loop));
 }
 
@@ -135,6 +137,17 @@ const CLAIM_AND_STORE: Command = {
   },
 };
 
+/** The calls that are compared with a plain lock. */
+const BUILT_ON_LOCKS: Readonly<Record<string, Call>> = {
+  'lock of three keys': (kv, _, loop) => kv.lock([`a:${loop}`, `b:${loop}`, `c:${loop}`], doNothing),
+  'lock and put': (kv, index, loop) => kv.lock(`fenced:${loop}`, (lock) => lock.put(`${index}`)),
+  tryLock: async (kv, _, loop) => (await kv.tryLock(`try:${loop}`))?.release(),
+  'Web Lock': (kv, _, loop) => kv.lockManager('web').request(`${loop}`, doNothing),
+  'lead and resign': (kv, _, loop) => kv.lead(`leader:${loop}`, { value: VALUE }, doNothing),
+  'register and close': async (kv, _, loop) => (await kv.register(`service/${loop}`, VALUE)).close(),
+  'oncePer, first call': (kv) => kv.oncePer(freshName(), { periodMs: TTL_MS }, doNothing),
+};
+
 export const recipeRows: readonly Row[] = [
   row('lock', lockOwnKeys(), redisSemaphore(CALLERS, ownMutex)),
   row('lock, beside etcd', lockOwnKeys(), onEtcd(etcdLock)),
@@ -144,54 +157,15 @@ export const recipeRows: readonly Row[] = [
     calling(CONTENDERS, (kv) => kv.lock('wanted', doNothing)),
     redisSemaphore(CONTENDERS, (redis) => ownMutex(redis, 0)),
   ),
-  row(
-    'lock of three keys',
-    calling(CALLERS, (kv, _, loop) =>
-      kv.lock(
-        times(3, (key) => `group:${loop}:${key}`),
-        doNothing,
-      ),
-    ),
-    NATIVE_LOCK,
-  ),
-  row(
-    'lock with a fenced put',
-    calling(CALLERS, (kv, index, loop) => kv.lock(`fenced:${loop}`, (lock) => lock.put(`${index}`))),
-    NATIVE_LOCK,
-  ),
-  row(
-    'tryLock',
-    calling(CALLERS, async (kv, _, loop) => (await kv.tryLock(`try:${loop}`))?.release()),
-    NATIVE_LOCK,
-  ),
-  row(
-    'Web Lock',
-    calling(CALLERS, (kv, _, loop) => kv.lockManager('web').request(`${loop}`, doNothing)),
-    NATIVE_LOCK,
-  ),
   semaphoreRow('free', 64),
   semaphoreRow('16 contend for 4', 4),
-  row(
-    'lead and resign',
-    calling(CALLERS, (kv, _, loop) => kv.lead(`leader:${loop}`, { value: VALUE }, doNothing)),
-    NATIVE_LOCK,
-  ),
-  row(
-    'register and close',
-    calling(CALLERS, async (kv, _, loop) => (await kv.register(`service/${loop}`, VALUE)).close()),
-    NATIVE_LOCK,
-  ),
+  ...Object.entries(BUILT_ON_LOCKS).map(([name, call]) => row(name, calling(CALLERS, call), NATIVE_LOCK)),
   ...[8, 256].map((participants) => row(`barrier of ${participants}, per caller`, barrier(participants), NATIVE_LOCK)),
   row('latch', latch, NATIVE_LOCK),
   row('rate limiter, fixed-window', rateLimiter('fixed-window'), onRedis(flexibleLimiter)),
   row('rate limiter, token-bucket', rateLimiter('token-bucket'), onRedis(flexibleLimiter)),
   redisRow('redis rate-limiter-flexible', flexibleLimiter),
   row('schedule, per run', schedule, NATIVE_LOCK, { isContinuous: true }),
-  row(
-    'oncePer, first call',
-    calling(CALLERS, (kv) => kv.oncePer(freshName(), { periodMs: TTL_MS }, doNothing)),
-    NATIVE_LOCK,
-  ),
   row('cached, hit', repeated(cached), onRedis(viaRedis('pipe', GET))),
   row(
     'cached, miss',
