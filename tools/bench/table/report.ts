@@ -1,4 +1,4 @@
-/** Formats the table as Markdown. Its columns have fixed widths, so that each row is printed as soon as it is measured. */
+/** Formats the table as Markdown. Its columns have fixed widths, so that a row can be printed once it is measured. */
 import { digits, medianOf, ratiosOf, spreadOf, spreadText } from '../../figures.ts';
 import type { Cost } from './measure.ts';
 

@@ -8,7 +8,7 @@ import type { Etcd, Keyval, System, Systems } from './systems.ts';
  */
 export type Run = (durationMs: number) => Promise<number | { readonly count: number; readonly serverMs: number }>;
 
-/** Prepares a system for an operation, for example by storing the keys that it reads. The preparation is not measured. */
+/** Prepares a system for an operation, for example by storing the keys that it reads. That is not measured. */
 export type Job<S = System> = (system: S) => Run | Promise<Run>;
 
 /** A job and the system that runs it, which is one side of a comparison. */

@@ -1,10 +1,9 @@
 /** The rows for keyval's adapters, beside each library's own adapter for Redis. One call in five is a write. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import KeyvRedis from '@keyv/redis';
 import { RedisStore } from 'connect-redis';
-import type { Store } from 'express-session';
+import type { SessionData, Store } from 'express-session';
 import { Keyv } from 'keyv';
 import { createClient } from 'redis';
 import { createStorage, type Driver } from 'unstorage';
@@ -46,14 +45,20 @@ function newSession(): { cookie: { originalMaxAge: number; maxAge: number; expir
 
 /** An operation is a request of express-session, which loads the session and then extends or saves it. */
 async function useSessions(store: Required<Pick<Store, 'get' | 'set' | 'touch'>>): Promise<Run> {
-  const get = promisify(store.get.bind(store));
-  const [set, touch] = [promisify(store.set.bind(store)), promisify(store.touch.bind(store))];
+  const set = (id: string, session: SessionData): Promise<unknown> => settle((done) => store.set(id, session, done));
   await fill((id) => set(id, newSession()));
   return repeat(CALLERS, async (index) => {
-    const session = await get(keyAt(index));
-    if (!session) throw new Error(`the session ${keyAt(index)} is missing`);
-    await (index % 5 ? touch(keyAt(index), session) : set(keyAt(index), Object.assign(session, { visit: index })));
+    const id = keyAt(index);
+    const session = await settle<SessionData | null>((done) => store.get(id, done));
+    if (!session) throw new Error(`the session ${id} is missing`);
+    if (index % 5) await settle((done) => store.touch(id, session, done));
+    else await set(id, Object.assign(session, { visit: index }));
   });
+}
+
+/** Waits for a callback. `promisify` would warn about the stores whose methods also return a promise. */
+function settle<T>(call: (done: (error?: unknown, result?: T) => void) => void): Promise<T | undefined> {
+  return new Promise((resolve, reject) => call((error, result) => (error ? reject(error) : resolve(result))));
 }
 
 const keyv: Job<Keyval> = async ({ kv, load }) => {
