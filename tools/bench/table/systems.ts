@@ -57,7 +57,7 @@ export interface Keyval extends System {
 }
 
 /** Runs a program to its end. Rejects if it fails. */
-export async function runProgram(program: string, args: readonly string[], env = process.env): Promise<void> {
+export async function runProgram(program: string, args: readonly string[], env?: NodeJS.ProcessEnv): Promise<void> {
   await promisify(execFile)(program, args, { env });
 }
 

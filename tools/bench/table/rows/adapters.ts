@@ -38,9 +38,9 @@ function useStorage(driver: Driver, stack: AsyncDisposableStack): Promise<Run> {
   );
 }
 
-function newSession(): { cookie: { originalMaxAge: number; maxAge: number; expires: Date } } {
+function newSession(): { cookie: { originalMaxAge: number; maxAge: number; expires: Date }; user: string } {
   const cookie = { originalMaxAge: TTL_MS, maxAge: TTL_MS, expires: new Date(Date.now() + TTL_MS) };
-  return Object.assign({ cookie }, { user: VALUE });
+  return { cookie, user: VALUE };
 }
 
 /** An operation is a request of express-session, which loads the session and then extends or saves it. */

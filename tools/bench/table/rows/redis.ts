@@ -43,7 +43,7 @@ export const SET: Command = { call: (redis, index) => redis.set(keyAt(index), VA
 export const SET_EX: Command = { call: (redis, index) => redis.set(keyAt(index), VALUE, 'EX', TTL_MS / 1000) };
 export const INCR: Command = { call: (redis, index) => redis.incr(`n:${index % KEYS}`) };
 
-export const LUA_LIMITER: Command = {
+const LUA_LIMITER: Command = {
   prepare: (redis) => redis.script('LOAD', LIMIT),
   call: (redis, index) => redis.evalsha(LIMIT_SHA, 1, `limit:${index % KEYS}`, 60_000),
 };
