@@ -20,6 +20,14 @@ export interface Element {
   readonly score?: number;
 }
 
+/** What parsing a collection yields. It refers to no bytes, so it serves every copy of the value, and never changes. */
+export interface PackedIndex {
+  /** The offset of each element, followed by the length of the value. */
+  readonly offsets: readonly number[];
+  /** The `hashOfMember` of each element of a hash or sorted set. Other types have none. */
+  readonly hashes: readonly number[];
+}
+
 const MARK = '\xff\x03\xf7\x54\x6c\x3f\x84\x61\x34\xed\x1b\x4d';
 const FORMAT = 1;
 /** The value types, indexed by their type byte. */
@@ -33,6 +41,8 @@ export const COLLECTION_BYTES_MAX: number = 1024 * 1024;
 
 const scoreBytes: Uint8Array = new Uint8Array(SCORE_BYTES);
 const scoreView: DataView = viewOf(scoreBytes);
+const memberBytes: Uint8Array = new Uint8Array(1024);
+const memberView: DataView = viewOf(memberBytes);
 
 /** Reports a value that has the mark but is invalid. Its message is the reason, such as "it has no elements". */
 export class PackedError extends Error {}
@@ -99,6 +109,23 @@ function writeText(target: Uint8Array, start: number, text: string): number {
   return writeLatin1(target, at, text);
 }
 
+/** Returns true for the types whose order does not allow a binary search for a member. */
+export function hasHashes(type: CollectionType): boolean {
+  return type === 'hash' || type === 'zset';
+}
+
+/** Hashes a text with its length prefix. The result is a small integer, which V8 stores without boxing. */
+function hashOfText(view: DataView, start: number, end: number): number {
+  return hashView(view, start, end) >>> 2;
+}
+
+/** Returns the hash that a member has in a `PackedIndex`. A client can choose members whose hashes collide. */
+export function hashOfMember(member: string): number {
+  const size = prefixBytesOf(member.length) + member.length;
+  const bytes = size <= memberBytes.length ? memberBytes : new Uint8Array(size);
+  return hashOfText(bytes === memberBytes ? memberView : viewOf(bytes), 0, writeText(bytes, 0, member));
+}
+
 /** Encodes elements in the given order, after `header`. */
 export function encodeElements(type: CollectionType, elements: readonly Element[], header: string = ''): Uint8Array {
   const bytes = new Uint8Array(elements.reduce((sum, one) => sum + elementBytesOf(type, one), header.length));
@@ -147,28 +174,34 @@ function portableLatin1Of(bytes: Uint8Array, start: number, end: number): string
 let table: Int32Array = new Int32Array(0);
 
 /** A checked collection value. It decodes only the elements that are requested. */
-export class Packed {
+export class Packed implements PackedIndex {
   readonly type: CollectionType;
   readonly bytes: Uint8Array;
-  /** The offset of each element, followed by the length of the value. */
-  readonly offsets: number[] = [HEADER_BYTES];
+  readonly offsets: readonly number[];
+  readonly hashes: readonly number[];
   readonly #view: DataView;
   readonly #decode: typeof portableLatin1Of;
 
   /**
-   * Indexes a value for which `packedTypeOf` has returned `type`. The bytes must not change afterwards.
+   * Indexes a value for which `packedTypeOf` has returned `type`. The bytes must not change afterwards. With the
+   * `index` of an equal value, it neither parses nor checks them.
    * @throws PackedError unless the value is canonical.
    */
-  constructor(type: CollectionType, value: Uint8Array, decode: typeof portableLatin1Of = portableLatin1Of) {
+  constructor(
+    type: CollectionType,
+    value: Uint8Array,
+    decode: typeof portableLatin1Of = portableLatin1Of,
+    index?: PackedIndex,
+  ) {
     if (value.length > COLLECTION_BYTES_MAX) throw new PackedError(`it exceeds ${COLLECTION_BYTES_MAX} bytes`);
     if (value.length <= HEADER_BYTES) throw new PackedError('it has no elements');
     this.type = type;
     this.bytes = value;
     this.#decode = decode;
     this.#view = viewOf(value);
-    this.#index();
-    if (type === 'set' || type === 'zset') this.#checkOrder();
-    if (type === 'hash' || type === 'zset') this.#checkUnique();
+    this.offsets = index?.offsets ?? this.#findOffsets();
+    if (index === undefined && (type === 'set' || type === 'zset')) this.#checkOrder();
+    this.hashes = index?.hashes ?? (hasHashes(type) ? this.#hashUniqueMembers() : []);
   }
 
   get length(): number {
@@ -222,14 +255,16 @@ export class Packed {
     return text;
   }
 
-  #index(): void {
-    const { bytes, offsets, type } = this;
+  #findOffsets(): number[] {
+    const { bytes, type } = this;
+    const offsets = [HEADER_BYTES];
     for (let at = HEADER_BYTES; at < bytes.length; offsets.push(at)) {
       at = textEnd(bytes, at);
       if (type === 'hash') at = textEnd(bytes, at);
       else if (type === 'zset') at += SCORE_BYTES;
       if (at > bytes.length) throw new PackedError('an element has an invalid length');
     }
+    return offsets;
   }
 
   #checkOrder(): void {
@@ -255,23 +290,28 @@ export class Packed {
   }
 
   /**
-   * Throws PackedError if a member is repeated. A member whose hash finds no free slot nearby is decoded and added to a
-   * Set instead, so that even crafted collisions take linear time.
+   * Returns the hashes of the members. A member whose hash finds no free slot nearby is decoded and added to a Set
+   * instead, so that even crafted collisions take linear time.
+   * @throws PackedError if a member is repeated.
    */
-  #checkUnique(): void {
+  #hashUniqueMembers(): number[] {
     const { bytes, offsets, length } = this;
+    const hashes = new Array<number>(length);
     const slots = 2 << (32 - Math.clz32(length));
     if (table.length < 2 * slots) table = new Int32Array(2 * slots);
     const entries = table.fill(0, 0, 2 * slots);
     let overflow: Set<string> | undefined;
     for (let index = 0; index < length; index += 1) {
       const offset = offsets[index] as number;
-      if (this.#tryEnter(entries, slots, hashView(this.#view, offset, textEnd(bytes, offset)) | 0, index)) continue;
+      const hash = hashOfText(this.#view, offset, textEnd(bytes, offset));
+      hashes[index] = hash;
+      if (this.#tryEnter(entries, slots, hash, index)) continue;
       overflow ??= new Set();
       const member = this.memberAt(index);
       if (overflow.has(member)) throw new PackedError('a member is repeated');
       overflow.add(member);
     }
+    return hashes;
   }
 
   /** Enters a member into a table whose slots hold an index plus 1 and a hash. Returns false if its slots are taken. */

@@ -19,7 +19,7 @@ import type { FullCause } from '../protocol/error-texts.ts';
 import { SIGNAL_TTL_MS_MAX } from '../protocol/limits.ts';
 import { type ArenaLimits, arenaLimitsOf, type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
 import type { ProcessMemory } from './ports.ts';
-import { ProcessBudget } from './process-budget.ts';
+import { ProcessBudget, type UncountedCache } from './process-budget.ts';
 
 /**
  * A memory measurement visits every partition, so it normally runs only on every fourth tick. It runs on every tick
@@ -62,6 +62,8 @@ export class NodeMemory {
   readonly arenaLimits: ArenaLimits;
   /** Null if the node has no limit, or shares its process with a program whose memory it cannot control. */
   budget: ProcessBudget | null = null;
+  /** The caches that `budget` clears before it withholds memory. */
+  readonly caches: UncountedCache[] = [];
   /** The large values that the node's primaries have applied and retain for lagging followers. */
   readonly retained: { bytes: number } = { bytes: 0 };
   /** Calls `measure` with the current state of the node. */

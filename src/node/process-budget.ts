@@ -5,7 +5,8 @@
  * buffer allocator and the operating system. Those counts also include garbage, buffers that no component reports, and
  * freed memory that `malloc` has not returned. As the process approaches its size, the budget takes three steps:
  *
- * 1. It collects garbage earlier than V8 would, and avoids worker threads, whose garbage it cannot collect.
+ * 1. It drops what can be computed again, collects garbage earlier than V8 would, and avoids worker threads, whose
+ *    garbage it cannot collect.
  * 2. It limits the buffers that wait for slow receivers (`bufferBytesMax`).
  * 3. It withholds a part of the memory limit, so that a cache evicts keys and new values reuse their memory.
  */
@@ -44,6 +45,12 @@ const RAMP_BYTES = 24 * MIB;
 const HEADROOM_SHARE = 1 / 4;
 const HEADROOM_BYTES_MIN = 16 * MIB;
 
+/** A cache on the heap that counts against no limit. It must accept no entries while the process is near its size. */
+export interface UncountedCache {
+  readonly bytes: number;
+  clear(): void;
+}
+
 /** The node's own count of its memory. */
 export interface CountedMemory {
   readonly usedBytes: number;
@@ -51,11 +58,14 @@ export interface CountedMemory {
   /** The usage that eviction cannot free, including `withheldBytes`, or null if eviction is off. */
   readonly pinnedBytes: number | null;
   readonly limits: { readonly writes: number; readonly buffers: number };
+  readonly caches: readonly UncountedCache[];
 }
 
 export class ProcessBudget {
   /** The part of the memory limit that is currently not available for data. */
   withheldBytes = 0;
+  /** True while the process is near its size, which it is before any memory is withheld. */
+  isNear = false;
   /** True while the process is near its size and the buffers outside the memory limit exceed their reserve. */
   isCrowded = false;
   /** True while the process is so close to its size that a worker thread and its garbage might not fit. */
@@ -124,6 +134,8 @@ export class ProcessBudget {
     const cacheRampBytes = Math.max(RAMP_BYTES, limit * CACHE_RAMP_SHARE);
     const roomBytes = sizeBytes - cacheRampBytes - NEAR_BYTES - residentBytes;
     const isNear = roomBytes < 0;
+    this.isNear = isNear;
+    if (isNear) this.#clearCaches();
     this.isExhausted = residentBytes > sizeBytes;
     this.#sampleInBytes = Math.max(SAMPLE_BYTES, roomBytes);
     this.#sampleAtMs = nowMs + Math.min(SAMPLE_MS_MAX, Math.max(SAMPLE_MS_MIN, roomBytes / GROWTH_BYTES_PER_MS));
@@ -148,6 +160,14 @@ export class ProcessBudget {
     const unevictableBytes = pinnedBytes === null ? 0 : Math.max(0, pinnedBytes - this.withheldBytes);
     const bytesMax = limit - unevictableBytes - Math.max(HEADROOM_BYTES_MIN, limit * HEADROOM_SHARE);
     this.withheldBytes = Math.floor(share * Math.max(0, bytesMax));
+  }
+
+  #clearCaches(): void {
+    for (const cache of this.#memory.caches) {
+      // Their contents become garbage, which may make a collection due.
+      this.#liveHeapBytes = Math.max(0, this.#liveHeapBytes - cache.bytes);
+      cache.clear();
+    }
   }
 
   #collect(uncountedBytes: number): void {

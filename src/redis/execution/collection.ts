@@ -6,16 +6,23 @@ import {
   elementBytesOf,
   encodeElements,
   HEADER_BYTES,
+  hasHashes,
+  hashOfMember,
   headerOf,
   type Packed,
+  type PackedIndex,
 } from '../../base/packed.ts';
 import type { PatchPart } from '../../protocol/patch-codec.ts';
 
 /** An element that was added, or the index of an element in the base. */
 type Row = Element | number;
 
-/** The number of searches or edits that may each walk the rows. More of them share a map or a single pass. */
+/** The number of edits that may each walk the rows. More of them share a single pass. */
 const WALKS_MAX = 16;
+/** The length up to which comparing all members costs less than maintaining their hashes. */
+const SHORT_LENGTH_MAX = 16;
+/** The number of searches through the hashes that cost about as much as building a map of the members. */
+const SEARCHES_MAX = 128;
 
 export class Collection {
   readonly type: CollectionType;
@@ -25,58 +32,85 @@ export class Collection {
   byteLength: number;
   /** The size of the elements that were added since the overlay last reset this count. */
   addedBytes = 0;
-  #rows: Row[];
+  /** Null while the rows are those of the base, so that reading a few elements takes no time for the others. */
+  #ownRows: Row[] | null;
+  /** The hash of each row's member, or null until a search needs them. The base's array must not be modified. */
+  #hashes: readonly number[] | null = null;
   #rowsByMember: Map<string, Row> | null = null;
-  #walks = 0;
+  #searches = 0;
   /** The scan positions of the base's members, or 0 where they are not known yet. */
   #positions: Int32Array | null = null;
 
-  constructor(type: CollectionType, base: Packed | null = null, rows: Row[] = indexesBelow(base?.length ?? 0)) {
+  constructor(type: CollectionType, base: Packed | null = null) {
     this.type = type;
     this.base = base;
     this.byteLength = base?.bytes.length ?? HEADER_BYTES;
-    this.#rows = rows;
+    this.#ownRows = base === null ? [] : null;
   }
 
-  /** Returns a copy whose edits leave this collection unchanged. The copy takes over the map of the members. */
+  /** Returns a copy whose edits leave this collection unchanged. The copy takes over the aids for searches. */
   fork(): Collection {
-    const copy = new Collection(this.type, this.base, this.#rows.slice());
+    const copy = new Collection(this.type, this.base);
     copy.byteLength = this.byteLength;
-    copy.#walks = this.#walks;
+    copy.#ownRows = this.#ownRows?.slice() ?? null;
+    copy.#searches = this.#searches;
+    copy.#hashes = this.#hashes;
     copy.#rowsByMember = this.#rowsByMember;
+    this.#hashes = null;
     this.#rowsByMember = null;
     return copy;
   }
 
   get length(): number {
-    return this.#rows.length;
+    return (this.#ownRows ?? (this.base as Packed)).length;
+  }
+
+  get #rows(): Row[] {
+    this.#ownRows ??= indexesBelow(this.length);
+    return this.#ownRows;
+  }
+
+  #setRows(rows: Row[]): void {
+    this.#ownRows = rows;
+    this.#hashes = null;
+  }
+
+  #rowAt(index: number): Row {
+    return this.#ownRows === null ? index : (this.#ownRows[index] as Row);
+  }
+
+  /** Converts the rows from `start` up to `end`, neither of which may be negative. */
+  #mapRows<T>(start: number, end: number, convert: (row: Row) => T): T[] {
+    const converted: T[] = [];
+    for (let index = start; index < Math.min(end, this.length); index += 1) converted.push(convert(this.#rowAt(index)));
+    return converted;
   }
 
   memberAt(index: number): string {
-    return this.#memberOf(this.#rows[index] as Row);
+    return this.#memberOf(this.#rowAt(index));
   }
 
   scoreAt(index: number): number {
-    const row = this.#rows[index] as Row;
+    const row = this.#rowAt(index);
     return typeof row === 'number' ? (this.base as Packed).scoreAt(row) : (row.score as number);
   }
 
   elementAt(index: number): Element {
-    return this.#elementOf(this.#rows[index] as Row);
+    return this.#elementOf(this.#rowAt(index));
   }
 
   bytesAt(index: number): number {
-    return this.#bytesOf(this.#rows[index] as Row);
+    return this.#bytesOf(this.#rowAt(index));
   }
 
   /** Compares a member without decoding it. */
   hasMemberAt(index: number, member: string): boolean {
-    const row = this.#rows[index] as Row;
+    const row = this.#rowAt(index);
     return typeof row === 'number' ? (this.base as Packed).hasMemberAt(row, member) : row.member === member;
   }
 
-  members(start?: number, end?: number): string[] {
-    return this.#rows.slice(start, end).map((row) => this.#memberOf(row));
+  members(start: number = 0, end: number = this.length): string[] {
+    return this.#mapRows(start, end, (row) => this.#memberOf(row));
   }
 
   /** Returns each member's position in a scan. A script that reads all pages computes them only once. */
@@ -90,8 +124,8 @@ export class Collection {
     });
   }
 
-  elements(start?: number, end?: number): Element[] {
-    return this.#rows.slice(start, end).map((row) => this.#elementOf(row));
+  elements(start: number = 0, end: number = this.length): Element[] {
+    return this.#mapRows(start, end, (row) => this.#elementOf(row));
   }
 
   /** Finds a member of a hash, set or sorted set. */
@@ -123,7 +157,7 @@ export class Collection {
   #precedes(index: number, { member, score = 0 }: Element): boolean {
     const own = this.type === 'zset' ? this.scoreAt(index) : score;
     if (own !== score) return own < score;
-    const row = this.#rows[index] as Row;
+    const row = this.#rowAt(index);
     return typeof row === 'number' ? (this.base as Packed).precedes(row, member) : row.member < member;
   }
 
@@ -132,19 +166,23 @@ export class Collection {
     const rows = this.#rows;
     for (const row of rows.slice(start, start + count)) this.#onRemoved(row);
     for (const row of added) this.#onAdded(row);
-    if (added.length <= WALKS_MAX) rows.splice(start, count, ...added);
-    else this.#rows = rows.slice(0, start).concat(added, rows.slice(start + count));
+    if (added.length > WALKS_MAX) return this.#setRows(rows.slice(0, start).concat(added, rows.slice(start + count)));
+    rows.splice(start, count, ...added);
+    if (this.#hashes === null) return;
+    const hashes = this.#hashes === this.base?.hashes ? this.#hashes.slice() : (this.#hashes as number[]);
+    hashes.splice(start, count, ...added.map(({ member }) => hashOfMember(member)));
+    this.#hashes = hashes;
   }
 
   /** Removes the elements at different indexes. */
   removeAt(indexes: readonly number[]): void {
+    if (indexes.length === 1) return this.splice(indexes[0] as number, 1);
     const rows: (Row | null)[] = this.#rows;
     for (const index of indexes) {
       this.#onRemoved(rows[index] as Row);
       rows[index] = null;
     }
-    if (indexes.length === 1) rows.splice(indexes[0] as number, 1);
-    else this.#rows = rows.filter((row) => row !== null);
+    this.#setRows(rows.filter((row) => row !== null));
   }
 
   /** Removes members from a hash, set or sorted set, and returns how many existed. */
@@ -216,6 +254,28 @@ export class Collection {
     return Buffer.concat(parts);
   }
 
+  /** Returns the index of the packed value, without building, parsing or checking it. */
+  toIndex(): PackedIndex {
+    const rows = this.#rows;
+    const offsets = new Array<number>(rows.length + 1);
+    let offset = HEADER_BYTES;
+    for (let index = 0; index < rows.length; index += 1) {
+      offsets[index] = offset;
+      offset += this.#bytesOf(rows[index] as Row);
+    }
+    offsets[rows.length] = offset;
+    // The copy is safe from later edits.
+    return { offsets, hashes: hasHashes(this.type) ? this.#currentHashes().slice() : [] };
+  }
+
+  #currentHashes(): readonly number[] {
+    if (this.#ownRows === null) this.#hashes = (this.base as Packed).hashes;
+    this.#hashes ??= this.#rows.map((row) =>
+      typeof row === 'number' ? ((this.base as Packed).hashes[row] as number) : hashOfMember(row.member),
+    );
+    return this.#hashes;
+  }
+
   #indexInSet(member: string): number {
     const index = this.rankOf({ member });
     return index < this.length && this.hasMemberAt(index, member) ? index : -1;
@@ -224,10 +284,18 @@ export class Collection {
   #find(member: string): Row | undefined {
     if (this.type === 'set') {
       const index = this.#indexInSet(member);
-      return index < 0 ? undefined : this.#rows[index];
+      return index < 0 ? undefined : this.#rowAt(index);
     }
-    if (++this.#walks <= WALKS_MAX) return this.#rows.find((_, index) => this.hasMemberAt(index, member));
+    if (this.length <= SHORT_LENGTH_MAX) return this.#rows.find((_, index) => this.hasMemberAt(index, member));
+    if (++this.#searches <= SEARCHES_MAX) {
+      const index = this.#currentHashes().indexOf(hashOfMember(member));
+      if (index < 0) return undefined;
+      if (this.hasMemberAt(index, member)) return this.#rowAt(index);
+      // A client can make all hashes collide, so that each search would compare every member.
+      this.#searches = SEARCHES_MAX;
+    }
     if (this.#rowsByMember === null) {
+      this.#hashes = null;
       this.#rowsByMember = new Map();
       for (const row of this.#rows) this.#rowsByMember.set(this.#memberOf(row), row);
     }
@@ -239,13 +307,13 @@ export class Collection {
     const rows: Row[] = [];
     let next = 0;
     elements.toSorted(compareElements).forEach((element, at, sorted) => {
-      for (; next < this.length && this.#precedes(next, element); next += 1) rows.push(this.#rows[next] as Row);
+      for (; next < this.length && this.#precedes(next, element); next += 1) rows.push(this.#rowAt(next));
       const { member } = element;
       if (member === sorted[at + 1]?.member || (next < this.length && this.hasMemberAt(next, member))) return;
       rows.push(element);
       this.#onAdded(element);
     });
-    this.#rows = rows.concat(this.#rows.slice(next));
+    this.#setRows(rows.concat(this.#rows.slice(next)));
     return this.length;
   }
 
@@ -264,7 +332,7 @@ export class Collection {
       if (next) this.#onAdded(next);
       if (next !== null) rows.push(next ?? row);
     }
-    this.#rows = rows;
+    this.#setRows(rows);
   }
 
   #onAdded(element: Element): void {

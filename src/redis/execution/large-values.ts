@@ -4,6 +4,7 @@ import { KeyvalError } from '../../errors.ts';
 import { storedHeader, storedValue } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../../protocol/atomic-codec.ts';
+import { IndexCache } from './index-cache.ts';
 import { bytesOf, type NativeKeys } from './native-keys.ts';
 import { bytesOfValue, type Change, sizeOfValue } from './overlay.ts';
 
@@ -11,6 +12,7 @@ const CACHE_BYTES_MAX: number = 8 * 1024 * 1024;
 const RESERVED_BYTES_MAX: number = 16 * 1024 * 1024;
 
 export class LargeValues {
+  readonly indexes: IndexCache;
   readonly #node: Node;
   readonly #keys: NativeKeys;
   /**
@@ -26,6 +28,7 @@ export class LargeValues {
   constructor(node: Node, keys: NativeKeys) {
     this.#node = node;
     this.#keys = keys;
+    this.indexes = new IndexCache(node.context.memory);
   }
 
   /** Returns the value with this revision, or null if the node lacks it. The bytes must not be modified. */
@@ -41,6 +44,7 @@ export class LargeValues {
 
   onCommitted(key: string, { value }: Change, revision: bigint): void {
     if (value === undefined) return;
+    this.indexes.onCommitted(key, revision, value);
     this.#forget(key);
     if (value !== null && sizeOfValue(value) > ATOMIC_VALUE_BYTES_MAX && this.find(key, revision) === null)
       this.remember(key, revision, bytesOfValue(value));

@@ -12,12 +12,22 @@ import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { LimitError, WrongTypeError } from '../errors.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
+import type { IndexCache } from './index-cache.ts';
 import { malformedError, markedTypeOf, packedOf, storedOf, stringStartOf } from './stored-values.ts';
 
 /** The size from which a value's text is cached. Decoding a shorter value again costs less. */
 const CACHED_TEXT_BYTES_MIN = 256;
 export const NO_TTL = 0;
 export const KEEP_TTL = -1;
+/** The revision of an entry that was guessed (Y11). Unlike a real one, it does not identify the value. */
+export const GUESSED_REVISION = 1n;
+
+/** The state on top of which an overlay collects its changes. */
+export interface Entries {
+  /** Without this cache, each overlay parses the collections that it opens. */
+  readonly indexes?: IndexCache;
+  entryOf(key: string): ReadEntry;
+}
 
 /** What the units have done to a key. */
 export interface Change {
@@ -67,7 +77,7 @@ export class Overlay {
   writtenBytes = 0;
   /** The size of the largest collection that the current command has saved. */
   largestSavedBytes = 0;
-  readonly #snapshot: { entryOf(key: string): ReadEntry };
+  readonly #snapshot: Entries;
   readonly #valueBytesMax: number;
   readonly #decoded: Map<string, string> = new Map();
   /**
@@ -79,11 +89,7 @@ export class Overlay {
   readonly #replaced: [string, Change | undefined][] = [];
   #savepoints = 0;
 
-  constructor(
-    snapshot: { entryOf(key: string): ReadEntry },
-    unixMs: number,
-    valueBytesMax: number = BULK_LIMITS.valueBytes,
-  ) {
+  constructor(snapshot: Entries, unixMs: number, valueBytesMax: number = BULK_LIMITS.valueBytes) {
     this.#snapshot = snapshot;
     this.unixMs = unixMs;
     this.#valueBytesMax = valueBytesMax;
@@ -196,8 +202,11 @@ export class Overlay {
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) return written.fork();
     if (this.storedSizeOf(key) > COLLECTION_BYTES_MAX) throw malformedError(key, 'it is too large for one');
-    const bytes = written ? bytesOfValue(written) : this.#snapshotValue(key, this.#read(key));
-    return new Collection(type, packedOf(key, type, bytes));
+    if (written) return new Collection(type, packedOf(key, type, bytesOfValue(written)));
+    const entry = this.#read(key);
+    const bytes = this.#snapshotValue(key, entry);
+    const indexes = entry.revision === GUESSED_REVISION ? undefined : this.#snapshot.indexes;
+    return new Collection(type, indexes?.open(key, entry.revision, type, bytes) ?? packedOf(key, type, bytes));
   }
 
   /**

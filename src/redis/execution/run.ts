@@ -10,7 +10,7 @@ import { LimitError } from '../errors.ts';
 import { outOfTime, STARVED, SUSPENDED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
-import { type Change, Overlay } from './overlay.ts';
+import { type Change, type Entries, Overlay } from './overlay.ts';
 import type { ScriptListings } from './script-listings.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
@@ -34,11 +34,10 @@ const BULK_DELETE_KEYS_MIN = 64;
 /** The entry of a key that was created after the read. Only a delete uses it, which needs no value. */
 const CREATED: ReadEntry = { ...ABSENT, revision: 1n };
 
-export interface Source {
+export interface Source extends Entries {
   /** The keys that have been read. */
   readonly keys: readonly string[];
   readonly listings?: ScriptListings;
-  entryOf(key: string): ReadEntry;
   /** Returns whether a key has been read, if necessary together with its value. */
   covers(key: string, needsValue: boolean): boolean;
   /** Gives an unread key its probable state, so that a discarded run continues to the script's further keys. */

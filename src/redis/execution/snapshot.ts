@@ -6,7 +6,9 @@ import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_VALUE_BYTES_MAX, BULK_LIMITS, VALUE_PREFIX_BYTES } from '../../protocol/atomic-codec.ts';
 import { usesValues, type ValueUse } from '../commands/command.ts';
 import { latin1Of } from '../reply.ts';
+import type { IndexCache } from './index-cache.ts';
 import type { LargeValues } from './large-values.ts';
+import { GUESSED_REVISION } from './overlay.ts';
 import { BATCH_REPLY_BYTES_MAX, type Source } from './run.ts';
 import { ScriptListings } from './script-listings.ts';
 import type { Unit } from './unit.ts';
@@ -60,6 +62,10 @@ export class Snapshot implements Source {
     return this.#completed.get(key) ?? this.#attempt?.entryOf(key) ?? ABSENT;
   }
 
+  get indexes(): IndexCache {
+    return this.#large.indexes;
+  }
+
   get listings(): ScriptListings {
     this.#listings ??= new ScriptListings();
     return this.#listings;
@@ -76,7 +82,7 @@ export class Snapshot implements Source {
     const known = this.#completed.get(key) ?? this.#attempt?.entryOf(key);
     if (known !== undefined && (!needsValue || known.value.length === known.size)) return;
     const found = needsValue ? this.#guessValue(key) : this.#large.findHeader(key);
-    this.#completed.set(key, found === null ? ABSENT : { ...(known ?? ABSENT), revision: 1n, ...found });
+    this.#completed.set(key, found === null ? ABSENT : { ...(known ?? ABSENT), revision: GUESSED_REVISION, ...found });
   }
 
   #guessValue(key: string): Pick<ReadEntry, 'value' | 'size'> | null {

@@ -5,6 +5,7 @@ import {
   hasMark,
   Packed,
   PackedError,
+  type PackedIndex,
   packedTypeOf,
   type ValueType,
   wrapString,
@@ -35,11 +36,11 @@ export function markedTypeOf(key: string, head: string | Uint8Array): ValueType 
 }
 
 /**
- * Parses a stored collection.
+ * Parses a stored collection, unless its `index` is known.
  * @throws ReplyError if the value is malformed (Y4).
  */
-export function packedOf(key: string, type: CollectionType, value: Uint8Array): Packed {
-  return checked(key, (bytes) => new Packed(type, bytes, latin1Of), value);
+export function packedOf(key: string, type: CollectionType, value: Uint8Array, index?: PackedIndex): Packed {
+  return checked(key, (bytes) => new Packed(type, bytes, latin1Of, index), value);
 }
 
 /**

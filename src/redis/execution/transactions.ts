@@ -176,7 +176,7 @@ export class Transactions {
       for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
     const covers = (key: string): boolean => keys.includes(key);
     const entryOf = (key: string): ReadEntry => (covers(key) ? attempt.entryOf(key) : ABSENT);
-    const run = new Run({ keys, entryOf, covers }, this.#context.ports.clock);
+    const run = new Run({ keys, entryOf, covers, indexes: this.#large.indexes }, this.#context.ports.clock);
     for (const unit of units) unit.scripts = null;
     this.#pacer.charge(() => run.execute(units));
     const { outcomes } = run;

@@ -1,10 +1,11 @@
 import { deepStrictEqual as equal } from 'node:assert';
 import { mock } from 'node:test';
 import test from 'ava';
-import { type CollectionType, type Element, Packed, pack } from '../../../src/base/packed.ts';
+import { type CollectionType, type Element, hashOfMember, Packed, pack } from '../../../src/base/packed.ts';
 import { ABSENT } from '../../../src/client/transactions/attempt.ts';
 import { AtomicKind, TTL_BYTES } from '../../../src/protocol/atomic-codec.ts';
 import { buildPatched, hasValidParts } from '../../../src/protocol/patch-codec.ts';
+import { Collection } from '../../../src/redis/execution/collection.ts';
 import { type Change, Overlay, stepOfChange } from '../../../src/redis/execution/overlay.ts';
 
 import fc from '../../helpers/fast-check.ts';
@@ -33,13 +34,32 @@ function normalized(type: CollectionType, elements: Element[]): Element[] {
   return Array.from({ length: packed.length }, (_, index) => packed.elementAt(index));
 }
 
-const element = fc.record({ member: fc.nat(70).map(String), value: fc.string(), score: fc.nat(4) });
+/** Returns two members with the same hash. */
+function findCollision(): [string, string] {
+  const seen = new Map<number, string>();
+  for (let at = 0; ; at += 1) {
+    const member = `member ${at}`;
+    const other = seen.get(hashOfMember(member));
+    if (other !== undefined) return [other, member];
+    seen.set(hashOfMember(member), member);
+  }
+}
+
+const COLLIDING = findCollision();
+/** The long members are at the limits of a length prefix and of the buffer for hashing. */
+const RARE_MEMBERS = [...COLLIDING, '', '\xff\0', ...[127, 128, 1022, 1023].map((length) => 'x'.repeat(length))];
+const anyMember = fc.oneof(
+  { arbitrary: fc.nat(70).map(String), weight: 20 },
+  { arbitrary: fc.constantFrom(...RARE_MEMBERS), weight: 1 },
+);
+const element = fc.record({ member: anyMember, value: fc.string(), score: fc.nat(4) });
 const elements = fc.array(element, { minLength: 1, maxLength: 60, size: 'max' });
 const action = fc.constantFrom('put', 'put', 'remove', 'cut', 'delete', 'copy', 'expire', 'savepoint', 'rollback');
-const steps = fc.array(fc.tuple(action, elements, fc.nat(30)), { maxLength: 20, size: 'max' });
+const fewElements = fc.array(element, { minLength: 1, maxLength: 2 });
+const steps = fc.array(fc.tuple(action, fc.oneof(elements, fewElements), fc.nat(30)), { maxLength: 20, size: 'max' });
 
 for (const type of ['hash', 'list', 'set', 'zset'] as const)
-  test.serial(`Y6, Y7: edits, savepoints and patches of a ${type} agree with an array`, async (t) => {
+  test.serial(`Y6, Y7: edits, savepoints, patches and derived indexes of a ${type} agree with an array`, async (t) => {
     const property = fc.property(elements, steps, (initial, all) => {
       const old = pack(type, initial);
       const overlay = overlayOf(old);
@@ -71,6 +91,11 @@ for (const type of ['hash', 'list', 'set', 'zset'] as const)
           model = saved.model;
         }
         equal(committed(overlay, old), model.length === 0 ? null : pack(type, model));
+        const changed = overlay.changes.get('k')?.value;
+        if (changed instanceof Collection) {
+          const { offsets, hashes } = new Packed(type, pack(type, model));
+          equal(changed.toIndex(), { offsets, hashes });
+        }
         if (type !== 'list')
           equal(
             overlay.open('k', type).get(`${number}`),
@@ -78,8 +103,24 @@ for (const type of ['hash', 'list', 'set', 'zset'] as const)
           );
       }
     });
-    await t.notThrowsAsync(() => fc.assert(property, { numRuns: 60 }));
+    await t.notThrowsAsync(() => fc.assert(property, { numRuns: 150 }));
   });
+
+test.serial('Y6: members with the same hash are distinct, and many searches for one share a map', (t) => {
+  const [first, second] = COLLIDING;
+  const old = pack('hash', [
+    ...Array.from({ length: 20 }, (_, at) => ({ member: `${at}` })),
+    { member: first, value: '1' },
+  ]);
+  const hash = overlayOf(old).open('k', 'hash');
+  const compare = mock.method(hash, 'hasMemberAt');
+  for (let count = 0; count < 100; count += 1) t.false(hash.has(second));
+  t.is(compare.mock.callCount(), 1);
+  t.is(hash.put([{ member: second, value: '2' }]), 1);
+  const both = hash.toBytes();
+  t.is(overlayOf(both).open('k', 'hash').get(first)?.value, '1');
+  t.is(overlayOf(both).open('k', 'hash').get(second)?.value, '2');
+});
 
 test.serial('Y6, Y7: one edit gives a short patch, and many edits do not each walk the collection', (t) => {
   const many = Array.from({ length: 20_000 }, (_, at) => ({ member: `${at}`, value: 'v', score: at }));
