@@ -45,7 +45,7 @@ test('concurrent builds in one process all succeed with the correct output', asy
     write(folder, 'index.ts', `export { one } from './base/one.ts';\nexport const round: number = ${round};\n`);
     const results = await Promise.all([buildIfChanged(folder), buildIfChanged(folder), buildIfChanged(folder)]);
     for (const { exitCode } of results) t.is(exitCode, 0);
-    t.regex(read(folder, 'index.js'), /one = 1/);
+    t.regex(read(folder, 'chunks/client.js'), /one = 1/);
     t.regex(read(folder, 'index.js'), new RegExp(`round = ${round}`));
   }
 });
@@ -56,7 +56,7 @@ test('the build is skipped unless a source file has changed', async (t) => {
   t.deepEqual(await buildIfChanged(folder), { built: false, exitCode: 0 });
   write(folder, 'base/one.ts', 'export const one: number = 2;\n');
   t.deepEqual(await buildIfChanged(folder), { built: true, exitCode: 0 });
-  t.regex(read(folder, 'index.js'), /one = 2/);
+  t.regex(read(folder, 'chunks/client.js'), /one = 2/);
 });
 
 test('a rebuild removes the output of a deleted source file', async (t) => {
@@ -76,7 +76,7 @@ test('a build that fails on a syntax error leaves the previous output in place',
   const { built, exitCode } = await buildIfChanged(folder, 'hidden');
   t.false(built);
   t.not(exitCode, 0);
-  t.regex(read(folder, 'index.js'), /one = 1/);
+  t.regex(read(folder, 'chunks/client.js'), /one = 1/);
 });
 
 test('the built entry points share one copy of each module, and import.meta.url stays correct', async (t) => {

@@ -6,6 +6,7 @@
 import { existsSync, globSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join, posix, relative, sep } from 'node:path';
 import type { InputOptions, OutputOptions, Plugin } from 'rolldown';
+import { clientChunks } from './client-chunks.ts';
 import { commonJsOptions } from './commonjs.ts';
 import { bindConstants } from './constants.ts';
 
@@ -15,6 +16,12 @@ const LIBRARY =
 
 /** The package's entry points, its executables, and the scripts of its child processes and worker threads. */
 const ENTRIES: readonly RegExp[] = [LIBRARY, /^cli\/(keyval|keyval-node|lock\/end-job)\.js$/, /worker\.js$/];
+
+/** The entry points that start without the client, by the part of it that they need. */
+const WITHOUT_CLIENT = {
+  base: /^cli\/|\/worker\.js$/,
+  network: /^vine\.js$|\/liveness-worker\.js$/,
+} as const;
 
 /**
  * The module named below is bundled into a file of its own, so that index.js contains only `startNode`. If an
@@ -43,13 +50,26 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
     dist,
     entries.filter((file) => LIBRARY.test(file)),
   );
+  const pathsOf = (modules: readonly string[]): string[] => modules.map((file) => join(compiled, file));
+  const entriesOf = (pattern: RegExp): string[] => pathsOf(entries.filter((file) => pattern.test(file)));
+  const groups = clientChunks({
+    main: join(compiled, 'index.js'),
+    parts: { base: entriesOf(WITHOUT_CLIENT.base), network: entriesOf(WITHOUT_CLIENT.network) },
+    separate: pathsOf(located),
+  });
   await Promise.all([
     writeChunks(
       {
         input: Object.fromEntries(entries.map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
         plugins: [constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
       },
-      { dir: dist, chunkFileNames: ({ moduleIds }) => locatedAmong(moduleIds)[0] ?? 'chunks/[name].js' },
+      {
+        dir: dist,
+        chunkFileNames: ({ moduleIds }) => locatedAmong(moduleIds)[0] ?? 'chunks/[name].js',
+        codeSplitting: { groups },
+        // Node.js would read and scan the doc comments at every start. Editors get them from the type declarations.
+        comments: { legal: true, annotation: true, jsdoc: false },
+      },
     ),
     writeChunks(commonJs.input, commonJs.output),
   ]);

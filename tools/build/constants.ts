@@ -18,6 +18,12 @@ type Export = Extract<Statement, { type: 'ExportNamedDeclaration' }>;
 type Name = Export['specifiers'][number]['local'];
 
 /**
+ * The modules of Node.js that compute some exports on first use, such as the root certificates. An `import` computes
+ * all of them, which delays the start of a program.
+ */
+const LAZY_BUILT_INS: ReadonlySet<string> = new Set(['node:fs', 'node:tls', 'node:util']);
+
+/**
  * Returns the rewritten code of a chunk from Rolldown, whose syntax tree is `program`.
  * @throws Error if the chunk exports a `let` or `var`.
  */
@@ -49,10 +55,18 @@ export function bindConstants(code: string, program: ProgramNode, fileName: stri
   return [...imports, '\n', ...functions, '\n', ...others, code.slice(previousEnd)].join('');
 }
 
-/** Rewrites a named import from another chunk to copy each name to a constant. Returns null for any other import. */
+/**
+ * Rewrites a named import from another chunk, or from one of `LAZY_BUILT_INS`, to copy each name to a constant. Returns
+ * null for any other import.
+ */
 function bindImport({ source, specifiers }: Import): string | null {
   const named = specifiers.filter((specifier) => specifier.type === 'ImportSpecifier');
-  if (!String(source.value).startsWith('.') || named.length === 0 || named.length < specifiers.length) return null;
+  if (named.length === 0 || named.length < specifiers.length) return null;
+  if (LAZY_BUILT_INS.has(source.value)) {
+    const properties = named.map(({ imported, local }) => `${nameOf(imported)}: ${local.name}`);
+    return `const { ${properties.join(', ')} } = globalThis.process.getBuiltinModule(${source.raw});`;
+  }
+  if (!source.value.startsWith('.')) return null;
   const list = named.map(({ imported, local }) => `${nameOf(imported)} as ${local.name}$import`);
   const constants = named.map(({ local }) => `\nconst ${local.name} = ${local.name}$import;`);
   return `import { ${list.join(', ')} } from ${source.raw};${constants.join('')}`;

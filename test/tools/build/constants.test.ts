@@ -41,6 +41,13 @@ test("bindConstants rewrites a bundle's functions, classes and vars as `const` w
   t.is((await loaded.count().next()).value, 1);
 });
 
+test('bindConstants reads only the imported names of a built-in module with lazy exports', async (t) => {
+  const chunk = rewrite(`import { connect as open, TLSSocket } from 'node:tls';\nexport { open, TLSSocket };`);
+  t.notRegex(chunk, /\bimport\b/);
+  const { connect, TLSSocket } = await import('node:tls');
+  t.deepEqual({ ...(await import(`data:text/javascript,${encodeURIComponent(chunk)}`)) }, { open: connect, TLSSocket });
+});
+
 test('bindConstants rejects a bundle file that exports a mutable variable', (t) => {
   t.throws(() => rewrite('let count = 0;\nexport { count };'), { message: /chunk\.js exports the variable count/ });
 });
