@@ -3,6 +3,7 @@
  * A large write therefore commits like a small one, and its chunks never delay other writes.
  */
 import { readU32 } from '../../base/bytes.ts';
+import { ReleasingMap } from '../../base/releasing-map.ts';
 import { KeyvalError } from '../../errors.ts';
 import { UPLOAD_BYTES, UPLOAD_NUMBER, UPLOAD_OFFSET, UPLOAD_TOTAL } from '../../protocol/client-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -16,7 +17,7 @@ interface Upload {
 }
 
 export class Uploads {
-  readonly #uploads: Map<number, Upload> = new Map();
+  readonly #uploads: ReleasingMap<number, Upload> = new ReleasingMap();
   readonly #limit: number;
   readonly #reserve: (bytes: number) => boolean;
   #bytes = 0;

@@ -8,6 +8,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { origins } from '../../base/origins.ts';
+import { ReleasingMap } from '../../base/releasing-map.ts';
 import { Replica } from '../../replication/replica.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { uploadOfEntry } from '../../state/entry-check.ts';
@@ -46,10 +47,10 @@ export class PartitionReplica {
   readonly #makeState: (takeUpload: TakeUpload) => PartitionState;
   readonly #takeUpload: TakeUpload = (upload) => this.#take(upload);
   /** The large values that unapplied log entries refer to, by upload number. */
-  readonly #pendingValues: Map<number, Uint8Array> = new Map();
+  readonly #pendingValues: ReleasingMap<number, Uint8Array> = new ReleasingMap();
   #pendingBytes = 0;
   /** On a primary, the large values of applied entries that a follower may still need, by upload number. */
-  readonly #retainedValues: Map<number, Uint8Array> = new Map();
+  readonly #retainedValues: ReleasingMap<number, Uint8Array> = new ReleasingMap();
   retainedBytes = 0;
   readonly #nodeRetained: { bytes: number };
   #retainsApplied = false;

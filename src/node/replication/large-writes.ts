@@ -7,6 +7,7 @@
  * follower that catches up later also receives the value before the entry (catch-up-uploads.ts).
  */
 import { writeU32 } from '../../base/bytes.ts';
+import { ReleasingMap } from '../../base/releasing-map.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { sendUpload } from '../../protocol/chunks.ts';
 import { toTimeLeft } from '../../protocol/time-left.ts';
@@ -44,7 +45,7 @@ interface LargeWrite extends LargeRequest {
 
 export class LargeWrites {
   readonly #context: NodeContext;
-  readonly #writes: Map<number, LargeWrite> = new Map();
+  readonly #writes: ReleasingMap<number, LargeWrite> = new ReleasingMap();
   readonly #catchUp: CatchUpUploads;
   readonly #delayed: DelayedLargeWrites;
   #bytes = 0;
