@@ -23,14 +23,14 @@ export function earlierHistoriesAfter(
   return after.filter(isRecording).flatMap((policy) => {
     if (policy !== changed) return earlierOf(policy) ?? [];
     // The two differ if the policy inherits the keys of a removed setting.
-    const previous = [deciderOf(before, prefix), deciderOf(before, policy.prefix)];
-    if (!previous.every(isRecording)) return [];
-    const rules = previous.map(oldestRulesOf);
+    const [ofChanged, ofOthers] = [deciderOf(before, prefix), deciderOf(before, policy.prefix)];
+    if (!isRecording(ofChanged) || !isRecording(ofOthers)) return [];
+    const [one, other] = [oldestRulesOf(ofChanged), oldestRulesOf(ofOthers)];
     return {
       prefix: policy.prefix,
-      history: Math.min(policy.history, ...rules.map(({ history }) => history)),
-      historyTtlMs: Math.min(policy.historyTtlMs, ...rules.map(({ historyTtlMs }) => historyTtlMs)),
-      historySinceMs: Math.max(...rules.map(({ historySinceMs }) => historySinceMs)),
+      history: Math.min(policy.history, one.history, other.history),
+      historyTtlMs: Math.min(policy.historyTtlMs, one.historyTtlMs, other.historyTtlMs),
+      historySinceMs: Math.max(one.historySinceMs, other.historySinceMs),
     };
   });
 }
