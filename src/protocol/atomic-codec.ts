@@ -18,7 +18,7 @@
 
 import { compareBytes } from '../base/byte-order.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
-import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
+import { hashBytes, readU16, readU32, readU48, writeU16, writeU32 } from '../base/bytes.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
 import {
   hasValidParts,
@@ -171,6 +171,17 @@ export class AtomicReader implements KeyCursor {
     return this;
   }
 
+  /** Moves to the complete operation at an offset. */
+  seek(bytes: Uint8Array, offset: number): this {
+    this.bytes = bytes;
+    this.index = -1;
+    this.end = offset;
+    this.#count = 1;
+    this.#limit = bytes.length;
+    this.next();
+    return this;
+  }
+
   /** Moves to the next operation. Returns false if there is none. */
   next(): boolean {
     const { bytes, end: at } = this;
@@ -261,6 +272,20 @@ export function isBulk(bytes: Uint8Array, start: number, limit: number): boolean
   while (operation.next()) if (operation.isWrite) writes += 1;
   const reads = operation.index + 1 - writes;
   return Math.max(writes, reads) > ATOMIC_LIMITS.operations || operation.end - start > ATOMIC_LIMITS.bytes;
+}
+
+/** Writes the head of an operation, and returns the offset of its key. */
+export function writeOperationHead(
+  bytes: Uint8Array,
+  at: number,
+  kind: number,
+  keyLength: number,
+  argumentLength: number,
+): number {
+  bytes[at] = kind;
+  writeU16(bytes, at + 1, keyLength);
+  writeU32(bytes, at + 3, argumentLength);
+  return at + OPERATION_HEAD_BYTES;
 }
 
 /** Encodes a list of operations that only checks that `key` exists. */

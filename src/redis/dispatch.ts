@@ -37,11 +37,6 @@ export function dispatch(connection: Connection, args: Args): Promise<void> | vo
   if (connection.block !== null && !(command.form === 'connection' && command.scope === 'control'))
     return queueInBlock(connection, connection.block, command, args);
   if (command.form === 'data') return startCall(connection, command, args);
-  const settling = connection.bursts.settle();
-  return settling ? settling.then(() => startOther(connection, command, args)) : startOther(connection, command, args);
-}
-
-function startOther(connection: Connection, command: Exclude<Command, DataCommand>, args: Args): Promise<void> | void {
   if (command.form === 'multi-key') return runSlices(connection, startMultiKey(connection, command, args));
   const serve = (): Promise<void> | void => {
     const reply = command.serve(connection, args);
@@ -50,6 +45,13 @@ function startOther(connection: Connection, command: Exclude<Command, DataComman
     if (reply !== undefined) connection.reply(reply);
   };
   return command.isBarrier && connection.scheduler.size > 0 ? connection.idle().then(serve) : serve();
+}
+
+/** Returns true if a data command would start as such, whatever its kind, and `checkState` would reject none. */
+export function hasOrdinaryState(connection: Connection): boolean {
+  const { isLoggedIn, user, block, watched, subscriptionCount, hasInvalidDatabase, hasStrayFence } = connection;
+  if (!isLoggedIn || !user.isValid || hasInvalidDatabase || hasStrayFence) return false;
+  return block === null && watched === null && subscriptionCount === 0;
 }
 
 function checkState(connection: Connection, command: Command): void {
@@ -71,24 +73,14 @@ function checkState(connection: Connection, command: Command): void {
 
 function startCall(connection: Connection, command: DataCommand, args: Args): Promise<void> | void {
   const call = callOf(connection, command, args);
-  const { bursts, scheduler, watched, gateway } = connection;
-  const key = call.args[1] as string;
   if (
     command === get &&
-    watched === null &&
-    bursts.isEmpty &&
-    (scheduler.isIdle || scheduler.isFree(slotOf(connection, key)))
+    connection.watched === null &&
+    connection.scheduler.isFree(slotOf(connection, call.args[1] as string))
   ) {
-    const value = gateway.keys.tryGet(key);
+    const value = connection.gateway.keys.tryGet(call.args[1] as string);
     if (value !== undefined) return connection.reply(value);
   }
-  if (bursts.tryAdd(call)) return;
-  const settling = bursts.settle();
-  return settling ? settling.then(() => prepareCall(call)) : prepareCall(call);
-}
-
-function prepareCall(call: Call): Promise<void> | void {
-  const { connection, command } = call;
   if (command === blpop) return connection.gateway.listWaits.serve(call);
   const preparing = command.prepare?.(call);
   return preparing === undefined ? submitCall(call) : preparing.then(() => submitCall(call));

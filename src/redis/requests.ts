@@ -112,7 +112,7 @@ export function submitCall(call: Call): void {
   const { connection } = call;
   const bytes = sizeOf(call.args);
   const unit = unitOf(call, (outcome) => connection.completeReply(reply, firstReplyOf(outcome), bytes));
-  const reply = call.reply ?? connection.reserveReply(bytes);
+  const reply = connection.reserveReply(bytes);
   call.reply = reply;
   connection.scheduler.add(unit, call.prefix !== '' || unit.slot === ONLY_SLOT);
 }

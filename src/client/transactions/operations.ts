@@ -1,6 +1,6 @@
 /** Validates and encodes the operations of a transaction, and explains why one of them failed. */
 
-import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { readBigU64, readU32, writeU16, writeU48 } from '../../base/bytes.ts';
 import { INT64_MAX, INT64_MIN } from '../../base/int64.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withKey, withReason } from '../../errors.ts';
@@ -366,10 +366,8 @@ export function encodeSteps(steps: readonly Step[], limits: wire.AtomicLimits = 
   for (const step of steps) {
     const { kind, key, ttlMs, argument } = step;
     const ttlBytes = hasTtl(step) ? wire.TTL_BYTES : 0;
-    bytes[at] = kind;
-    writeU16(bytes, at + 1, key.length);
-    writeU32(bytes, at + 3, ttlBytes + argument.length);
-    at += wire.OPERATION_HEAD_BYTES + bytes.write(key, at + wire.OPERATION_HEAD_BYTES, 'latin1');
+    at = wire.writeOperationHead(bytes, at, kind, key.length, ttlBytes + argument.length);
+    at += bytes.write(key, at, 'latin1');
     if (ttlBytes > 0) writeU48(bytes, at, ttlMs);
     bytes.set(argument, at + ttlBytes);
     at += ttlBytes + argument.length;

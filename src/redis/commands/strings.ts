@@ -4,16 +4,7 @@ import { KEEP_TTL, NO_TTL, type Overlay } from '../execution/overlay.ts';
 import { REDIS_STRING_BYTES_MAX } from '../parser.ts';
 import { OK, ReplyError } from '../reply.ts';
 import { EX, EXAT, integerOf, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
-import {
-  type Args,
-  type Call,
-  type Command,
-  type DataCommand,
-  type Effect,
-  READ,
-  READ_WRITE,
-  WRITE,
-} from './command.ts';
+import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
 
 const TIME_FORMS: ReadonlyMap<string, TimeForm> = new Map(Object.entries({ ex: EX, px: PX, exat: EXAT, pxat: PXAT }));
 
@@ -112,16 +103,6 @@ const set: DataCommand = {
     return keys.create(key, value, ttlMs).then((isCreated) => (isCreated ? OK : null));
   },
 };
-
-const RELATIVE_TTL = /^[ep]x$/i;
-
-/** Returns true for a SET that reads nothing, and has no absolute expiry time. */
-export function isPlainSet({ command, args }: Call): boolean {
-  if (command !== set) return command.name === 'setex' || command.name === 'psetex';
-  return (
-    args.length === 3 || (args.length === 5 && RELATIVE_TTL.test(args[3] as string) && optionOf(args[4]) !== 'get')
-  );
-}
 
 function setWithTtl(name: string, form: TimeForm): DataCommand {
   return {

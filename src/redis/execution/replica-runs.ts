@@ -8,14 +8,12 @@ import { KeyvalError } from '../../errors.ts';
 import { type ReplicaReader, replicaReaderOf } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import type { Call } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
-import type { Reply } from '../reply.ts';
 import type { LargeValues } from './large-values.ts';
 import { bytesOf, inScratch, type NativeKeys } from './native-keys.ts';
-import { NO_TTL, Overlay, stepOfChange } from './overlay.ts';
+import { NO_TTL, stepOfChange } from './overlay.ts';
 import type { Pacer } from './pacer.ts';
-import { executeCall, Run, type Source } from './run.ts';
+import { Run, type Source } from './run.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { Outcome, Unit } from './unit.ts';
 
@@ -65,9 +63,6 @@ class ReplicaSource implements Source {
   }
 }
 
-/** Runs commands, and returns their overlay and their result. */
-type Execute<T> = (source: ReplicaSource) => readonly [Overlay, T];
-
 export class ReplicaRuns {
   readonly #node: Node;
   readonly #keys: NativeKeys;
@@ -87,39 +82,21 @@ export class ReplicaRuns {
    * Returns the outcomes of the leading units that fit, or null, without any effect, if the units need a read.
    * @throws KeyvalError if the commit meets an outage.
    */
-  run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[] | null> {
-    return this.#runOnReplica(units[0] as Unit, keys, (source) => {
-      const run = new Run(source, this.#node.context.ports.clock);
-      this.#pacer.charge(() => run.execute(units));
-      return [run, run.outcomes];
-    });
-  }
-
-  /** Like `run`, for a burst that starts with a SET (X29). It needs no replica unless it has a GET. */
-  runBurst(unit: Unit): Promise<Reply[] | null> {
-    const execute: Execute<Reply[]> = (source) => {
-      const overlay = new Overlay(source, this.#keys.unixMs);
-      return [overlay, unit.calls.map((call) => executeCall(call, overlay))];
-    };
-    if (unit.valueCount > 0) return this.#runOnReplica(unit, (unit.calls[0] as Call).keys, execute);
-    return this.#commit(new ReplicaSource(() => null, []), execute).catch(nullUnlessOutage);
-  }
-
-  async #runOnReplica<T>(first: Unit, keys: readonly string[], execute: Execute<T>): Promise<T | null> {
+  async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[] | null> {
     const read = replicaReaderOf(this.#node, bytesOf(keys[0] as string));
     if (read === null) return null;
-    const scheduler = first.scheduler as Scheduler;
+    const scheduler = (units[0] as Unit).scheduler as Scheduler;
     const backoff = this.#backoffs.get(scheduler);
     if (backoff !== undefined && backoff.left > 0) {
       backoff.left -= 1;
       return null;
     }
     try {
-      const result = await this.#commit(new ReplicaSource(read, keys), execute);
+      const outcomes = await this.#runOn(new ReplicaSource(read, keys), units);
       if (backoff !== undefined) backoff.next >>= 1;
-      return result;
+      return outcomes;
     } catch (error) {
-      nullUnlessOutage(error);
+      if (!(error instanceof KeyvalError) || replyOfError(error) instanceof OutageError) throw error;
       // A failed commit costs more than a read, and a backup often lacks a connection's latest writes.
       const left = backoff?.next ?? 0;
       this.#backoffs.set(scheduler, { left, next: Math.min(4 * left + 4, SKIPPED_BATCHES_MAX) });
@@ -127,21 +104,16 @@ export class ReplicaRuns {
     }
   }
 
-  async #commit<T>(source: ReplicaSource, execute: Execute<T>): Promise<T | null> {
-    const [{ changes, used }, result] = execute(source);
-    if (changes.size === 0) return null;
-    for (const usesTtl of used.values()) if (usesTtl) return null;
+  async #runOn(source: ReplicaSource, units: readonly Unit[]): Promise<Outcome[] | null> {
+    const run = new Run(source, this.#node.context.ports.clock);
+    this.#pacer.charge(() => run.execute(units));
+    if (run.changes.size === 0) return null;
+    for (const usesTtl of run.used.values()) if (usesTtl) return null;
     const steps: Step[] = [];
     for (const [key, { revision }] of source.entries) steps.push(revisionCheck(key, revision));
-    for (const [key, change] of changes) steps.push(stepOfChange(key, change));
+    for (const [key, change] of run.changes) steps.push(stepOfChange(key, change));
     const { revision } = await new Attempt(this.#keys.client.transactionParts(), null).commit(steps, []);
-    for (const [key, change] of changes) this.#large.onCommitted(key, change, revision);
-    return result;
+    for (const [key, change] of run.changes) this.#large.onCommitted(key, change, revision);
+    return run.outcomes;
   }
-}
-
-/** Returns null for a request that was definitely rejected, and throws any other error again. */
-export function nullUnlessOutage(error: unknown): null {
-  if (!(error instanceof KeyvalError) || replyOfError(error) instanceof OutageError) throw error;
-  return null;
 }

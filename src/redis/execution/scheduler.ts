@@ -63,13 +63,8 @@ export class Scheduler {
     return this.#unfinished.size;
   }
 
-  get isIdle(): boolean {
-    return this.#failed === null && this.#unfinished.size === 0;
-  }
-
   /** True if no unit waits for its turn or for a batch. */
   get hasStartedAll(): boolean {
-    if (this.#unfinished.size === 0) return true;
     return this.#lastOfLane.values().every(({ state }) => state === 'running' || state === 'batched');
   }
 
@@ -84,10 +79,10 @@ export class Scheduler {
 
   /** Returns true if a read in this slot need not wait for any unit. */
   isFree(slot: string): boolean {
-    return this.#failed === null && !this.#lastOfLane.has(this.#isStrict ? '' : slot);
+    return this.#failed === null && (this.#unfinished.size === 0 || !this.#lastOfLane.has(this.#isStrict ? '' : slot));
   }
 
-  #laneOf({ slot }: Unit): string {
+  #laneOf({ slot }: Pick<Unit, 'slot'>): string {
     return this.#isStrict ? '' : slot;
   }
 
@@ -184,17 +179,27 @@ export class Scheduler {
 
   /** Records the failure of a unit, and returns it with the units that wait for it, directly or indirectly. */
   #withFollowers(failed: Unit): Unit[] {
-    this.#failed ??= { lanes: new Set(), effects: new Set() };
     if (failed.state !== 'waiting') this.outages += 1;
     const units: Unit[] = [];
     for (const unit of this.#unfinished) {
       const hasStarted = unit.state === 'running' || unit.state === 'batched';
       if (unit !== failed && (unit.sequence < failed.sequence || hasStarted || !this.#followsFailure(unit))) continue;
       units.push(unit);
-      this.#failed.lanes.add(this.#laneOf(unit));
-      this.#failed.effects.add(unit.effect);
+      this.#recordFailure(unit);
     }
     return units;
+  }
+
+  /** Records that an outage has failed commands that ran while the connection had no unit. */
+  recordOutage(slot: string, effect: Effect): void {
+    this.outages += 1;
+    this.#recordFailure({ slot, effect });
+  }
+
+  #recordFailure(unit: Pick<Unit, 'slot' | 'effect'>): void {
+    this.#failed ??= { lanes: new Set(), effects: new Set() };
+    this.#failed.lanes.add(this.#laneOf(unit));
+    this.#failed.effects.add(unit.effect);
   }
 
   #followsFailure(unit: Unit): boolean {

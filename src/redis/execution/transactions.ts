@@ -10,21 +10,19 @@ import { BULK_LIMITS, EXACT_REPLIES_VERSION, isBulk } from '../../protocol/atomi
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
-import type { Call } from '../commands/command.ts';
-import { isPlainSet } from '../commands/strings.ts';
+import { type Call, usesValues } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
 import { STARVED } from '../lua/limits.ts';
 import { announceRelayUse } from '../pubsub/relay-use.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOf } from '../requests.ts';
-import { readBurst } from './burst-reads.ts';
 import { LargeValues } from './large-values.ts';
 import type { NativeKeys } from './native-keys.ts';
 import { NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
 import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
-import { nullUnlessOutage, ReplicaRuns } from './replica-runs.ts';
+import { ReplicaRuns } from './replica-runs.ts';
 import { executeCall, Run } from './run.ts';
 import { CONFLICTED, Marks, PROLONGED, RecentConflicts } from './sharing.ts';
 import { Snapshot } from './snapshot.ts';
@@ -135,17 +133,6 @@ export class Transactions {
     }
     this.#predictions.score(firstCallOf(units), false);
     return this.#readAndRun(units, keys, isShared);
-  }
-
-  /**
-   * Runs a burst (X29). Returns the replies of its leading calls, or null, without any effect, if they need `run`.
-   * @throws KeyvalError if it meets an outage.
-   */
-  runBurst(unit: Unit): Promise<Reply[] | null> {
-    const { calls, effect, valueCount } = unit;
-    if (effect === 'read') return readBurst(this.#keys, calls).catch(nullUnlessOutage);
-    const isContended = valueCount > 0 && calls.some(({ keys }) => this.#contended.hasAny(keys));
-    return isContended ? Promise.resolve(null) : this.#replicaRuns.runBurst(unit);
   }
 
   /** True while slow units have to wait (X14). */
@@ -488,6 +475,13 @@ function mixesReadsAndSets(units: readonly Unit[]): boolean {
 function isShortReadOrSet(unit: Unit): boolean {
   if (unit.watched !== null || unit.observed !== null || maybeSlow(unit)) return false;
   return unit.effect === 'read' ? !(unit.calls[0] as Call).command.opensCollections : onlyWrites(unit);
+}
+
+function isPlainSet(call: Call): boolean {
+  const { name } = call.command;
+  const { args } = call;
+  if (name !== 'set') return name === 'setex' || name === 'psetex';
+  return args.length === 3 || (args.length === 5 && /^[ep]x$/i.test(args[3] as string) && !usesValues(call));
 }
 
 function firstCallOf(units: readonly Unit[]): Call {

@@ -1,0 +1,219 @@
+/** Builds the request and the replies of a burst from bytes (X29). All bursts share the buffers, and never yield in them. */
+import { bytesEqual, copyBytes, hashBytes, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { partitionAt, slotNowOf } from '../../gateway/local-reads.ts';
+import type { Node } from '../../node/node.ts';
+import { NOT_NOW } from '../../node/partition/partition-reads.ts';
+import * as wire from '../../protocol/atomic-codec.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { encodeReply, latin1Of, OK, type Protocol } from '../reply.ts';
+import { MARK_START, type PlainCommands } from './plain-commands.ts';
+
+/** The limits of a batch (X4), so that a long pipeline needs no more syncs of the store. */
+const COMMANDS_MAX = 1024;
+/** The most GETs of a burst that only reads. Those whose values do not fit into its reply are sent again. */
+const READS_MAX = 256;
+/** The size of the request or of the replies at which a burst takes no further command. */
+const BYTES_MAX: number = 256 * 1024;
+/** A reply of the primary is translated up to this size. */
+const REPLY_BYTES_MAX: number = 1024 * 1024;
+const SPARE_BYTES: number = 2 * INLINE_VALUE_BYTES_MAX;
+const REVISION_BYTES = 8;
+const OK_TEXT = encodeReply(OK, 2);
+
+/** Consecutive commands of one connection. */
+export interface Burst {
+  /** The offset in the input after each command. */
+  readonly ends: number[];
+  /** The name of the last command. */
+  name: string;
+  /** The replies, which are valid once the request has succeeded. It is null if they depend on the primary's reply. */
+  text: string | null;
+  /** The operations of an MGET if `text` is null, and otherwise of an ATOM. It is null if no request is needed. */
+  operations: Uint8Array | null;
+}
+
+/** Writes RESP replies. */
+class Replies {
+  length = 0;
+  readonly #bytes: Uint8Array = new Uint8Array(REPLY_BYTES_MAX + SPARE_BYTES);
+
+  addText(text: string): void {
+    for (let at = 0; at < text.length; at += 1) this.#bytes[this.length++] = text.charCodeAt(at);
+  }
+
+  /** Adds a stored value. Returns false if it is large, or may be a collection. */
+  tryAddValue(source: Uint8Array, start: number, size: number): boolean {
+    if (size > INLINE_VALUE_BYTES_MAX || (size > 0 && source[start] === MARK_START)) return false;
+    this.addText('$');
+    this.addText(`${size}`);
+    this.addText('\r\n');
+    copyBytes(source, start, start + size, this.#bytes, this.length);
+    this.length += size;
+    this.addText('\r\n');
+    return true;
+  }
+
+  tryAddSlot(keys: Keys, slot: number, protocol: Protocol): boolean {
+    if (slot < 0) this.addText(encodeReply(null, protocol));
+    else if (keys.valueLength(slot) === 0) return this.tryAddValue(this.#bytes, 0, 0);
+    return slot < 0 || this.tryAddValue(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueLength(slot));
+  }
+
+  take(): string {
+    const text = latin1Of(this.#bytes, 0, this.length);
+    this.length = 0;
+    return text;
+  }
+}
+
+type Keys = NonNullable<Node['context']['primaries'][number]>['state']['keys'];
+
+const replies = new Replies();
+const request: Buffer = Buffer.allocUnsafeSlow(BYTES_MAX + SPARE_BYTES);
+
+/** Appends the head and the key of an operation at `at`, and returns the offset of its argument. */
+function addOperation(at: number, kind: number, { key, keyLength }: PlainCommands, argumentBytes: number): number {
+  const keyStart = wire.writeOperationHead(request, at, kind, keyLength, argumentBytes);
+  copyBytes(key, 0, keyLength, request, keyStart);
+  return keyStart + keyLength;
+}
+
+function takeRequest(count: number, length: number): Uint8Array {
+  writeU16(request, 0, count);
+  return Buffer.copyBytesFrom(request, 0, length);
+}
+
+/**
+ * Returns the burst that starts with the current command. It may have no command, and leaves the cursor at the one that
+ * follows it. With `isOneSlot`, all keys are known to be in one partition.
+ */
+export function takeBurst(node: Node, commands: PlainCommands, protocol: Protocol, isOneSlot: boolean): Burst {
+  const burst: Burst = { ends: [], name: commands.name, text: null, operations: null };
+  const partition = partitionAt(node, commands.key, commands.keyLength);
+  const partitionOfKey = (): number => (isOneSlot ? partition : partitionAt(node, commands.key, commands.keyLength));
+  if (commands.name !== 'get') takeWrites(node, commands, protocol, partitionOfKey, burst);
+  else if (node.context.primaries[partition]) readLocally(node, commands, protocol, partitionOfKey, burst);
+  else takeReads(commands, partitionOfKey, burst);
+  return burst;
+}
+
+function readLocally(
+  node: Node,
+  commands: PlainCommands,
+  protocol: Protocol,
+  partitionOf: () => number,
+  burst: Burst,
+): void {
+  do {
+    const primary = node.context.primaries[partitionOf()];
+    if (!primary) break;
+    const slot = slotNowOf(node, primary, commands.key.subarray(0, commands.keyLength));
+    if (slot === NOT_NOW || !replies.tryAddSlot(primary.state.keys, slot, protocol)) break;
+    burst.ends.push(commands.end);
+  } while (burst.ends.length < READS_MAX && replies.length < BYTES_MAX && commands.next() && commands.name === 'get');
+  burst.text = replies.take();
+}
+
+/** The GETs before the first SET are a burst of their own, so that a stalled write does not delay them (X25). */
+function takeReads(commands: PlainCommands, partitionOf: () => number, burst: Burst): void {
+  const partition = partitionOf();
+  let at = wire.ATOMIC_COUNT_BYTES;
+  do {
+    at = addOperation(at, wire.AtomicKind.getEntry, commands, 0);
+    burst.ends.push(commands.end);
+  } while (
+    burst.ends.length < READS_MAX &&
+    at < BYTES_MAX &&
+    commands.next() &&
+    commands.name === 'get' &&
+    partitionOf() === partition
+  );
+  burst.operations = takeRequest(burst.ends.length, at);
+}
+
+/** Returns the replies for the primary's reply to a burst that reads, up to the first value that it cannot serve. */
+export function repliesOfRead(reply: Uint8Array, protocol: Protocol): { text: string; count: number } {
+  let count = 0;
+  for (let at = wire.FAILED_REASON; at < reply.length && replies.length < REPLY_BYTES_MAX; count += 1) {
+    const size = readU32(reply, at + wire.ENTRY_SIZE);
+    if ((readU32(reply, at) | readU32(reply, at + 4)) === 0) replies.addText(encodeReply(null, protocol));
+    else if (!replies.tryAddValue(reply, at + wire.ENTRY_VALUE, size)) break;
+    at += wire.ENTRY_VALUE + size;
+  }
+  return { text: replies.take(), count };
+}
+
+/** Takes a SET and the commands after it. Their GETs use this node's replica, and the commit checks those keys (X25). */
+function takeWrites(
+  node: Node,
+  commands: PlainCommands,
+  protocol: Protocol,
+  partitionOf: () => number,
+  burst: Burst,
+): void {
+  const partition = partitionOf();
+  const replica = node.dataPlane.staleReads.readable(partition)?.state.keys;
+  const { key, bytes } = commands;
+  /** The offset of the last put of each key, by the key's hash. */
+  const puts = new Map<number, number>();
+  const replaced: number[] = [];
+  let [at, count] = [wire.ATOMIC_COUNT_BYTES, 0];
+  do {
+    const { keyLength, valueStart, valueEnd } = commands;
+    const hash = hashBytes(key, 0, keyLength) >> 1;
+    const put = puts.get(hash);
+    const earlier = put === undefined ? null : operationAt(put);
+    if (earlier !== null && !hasKey(earlier, key, keyLength)) break;
+    if (commands.name !== 'get') {
+      if (put !== undefined) replaced.push(put);
+      puts.set(hash, at);
+      at = addOperation(at, wire.AtomicKind.put, commands, wire.TTL_BYTES + valueEnd - valueStart);
+      writeU48(request, at, commands.ttlMs);
+      copyBytes(bytes, valueStart, valueEnd, request, at + wire.TTL_BYTES);
+      at += wire.TTL_BYTES + valueEnd - valueStart;
+      count += 1;
+      replies.addText(OK_TEXT);
+    } else if (earlier !== null) {
+      replies.tryAddValue(request, earlier.keyEnd + wire.TTL_BYTES, earlier.end - earlier.keyEnd - wire.TTL_BYTES);
+    } else {
+      const slot = replica?.find(key, 0, keyLength) ?? -1;
+      if (replica === undefined || !replies.tryAddSlot(replica, slot, protocol)) break;
+      at = addOperation(at, wire.AtomicKind.checkRevision, commands, REVISION_BYTES);
+      writeU32(request, at, slot < 0 ? 0 : replica.epoch(slot));
+      writeU32(request, at + 4, slot < 0 ? 0 : replica.operation(slot));
+      at += REVISION_BYTES;
+      count += 1;
+    }
+    burst.ends.push(commands.end);
+    burst.name = commands.name;
+  } while (
+    burst.ends.length < COMMANDS_MAX &&
+    at + replies.length < BYTES_MAX &&
+    commands.next() &&
+    partitionOf() === partition
+  );
+  burst.text = replies.take();
+  burst.operations = takeRequest(count - replaced.length, removeOperations(replaced, at));
+}
+
+const reader = new wire.AtomicReader();
+
+function operationAt(offset: number): wire.AtomicReader {
+  return reader.seek(request, offset);
+}
+
+function hasKey({ keyStart, keyEnd }: wire.AtomicReader, key: Uint8Array, keyLength: number): boolean {
+  return keyEnd - keyStart === keyLength && bytesEqual(request, keyStart, key, 0, keyLength);
+}
+
+/** Removes the operations at these offsets, because a transaction writes a key once. Returns the new length. */
+function removeOperations(offsets: number[], length: number): number {
+  offsets.sort((one, other) => one - other);
+  let to = offsets[0] ?? length;
+  for (const [index, offset] of offsets.entries()) {
+    const [start, end] = [operationAt(offset).end, offsets[index + 1] ?? length];
+    request.copyWithin(to, start, end);
+    to += end - start;
+  }
+  return to;
+}

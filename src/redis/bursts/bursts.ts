@@ -1,0 +1,126 @@
+/**
+ * Serves the plain GETs and SETs at the start of a connection's input with one request (X29). The input is consumed only
+ * when they have their replies, so whatever a burst cannot serve simply takes the usual path.
+ */
+import { plainStep } from '../../client/transactions/operations.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
+import { DONE_OUTCOME, DoneOutcome } from '../../protocol/client-codec.ts';
+import { ATOM, MGET } from '../../protocol/opcode.ts';
+import type { Connection } from '../connection.ts';
+import { hasOrdinaryState } from '../dispatch.ts';
+import { OutageError } from '../errors.ts';
+import { latin1Of } from '../reply.ts';
+import { slotOf } from '../requests.ts';
+import { type Burst, repliesOfRead, takeBurst } from './burst.ts';
+import { PlainCommands } from './plain-commands.ts';
+
+/** After consecutive failures, a connection takes the usual path for up to this many times the commands of the last. */
+const BACKOFF_MAX = 256;
+
+const commands = new PlainCommands();
+
+/** What the connection does for its bursts. */
+export interface BurstHost {
+  /** Consumes `bytes` of the input, which are `count` commands. */
+  consume(bytes: number, count: number): void;
+  /** Sends the encoded replies of a burst that needed no request. */
+  send(text: string): void;
+  /** Reserves the position of a burst's replies, and returns the function that sends them or their error. */
+  reserve(): (replies: string | OutageError, count: number) => void;
+}
+
+export class Bursts {
+  /** True while a request is in flight. Meanwhile, the connection starts no other command. */
+  isRunning = false;
+  /** The number of values that it can return. */
+  readCount = 0;
+  readonly #connection: Connection;
+  readonly #host: BurstHost;
+  /** The number of further commands that take the usual path. */
+  #skipped = 0;
+  #backoff = 1;
+
+  constructor(connection: Connection, host: BurstHost) {
+    this.#connection = connection;
+    this.#host = host;
+  }
+
+  /** Returns true if a plain command is next, and may start a burst once the connection's units have ended. */
+  isNext(bytes: Uint8Array, offset: number): boolean {
+    const connection = this.#connection;
+    const { gateway, scheduler, prefix, user } = connection;
+    if (this.#skipped > 0) {
+      this.#skipped -= 1;
+      return false;
+    }
+    // A command must not wait for a unit whose batch or wave it could join, or with which it may run concurrently.
+    if (scheduler.size > 0 && (prefix === '' || !scheduler.hasStartedAll)) return false;
+    if (!commands.reset(bytes, offset, prefix, user).next()) return false;
+    const isObserved = gateway.sampler.current !== null || gateway.node.context.audit.hasPrefixes;
+    return (
+      !isObserved &&
+      !scheduler.hasFailures &&
+      gateway.buffers.shareBytes === Number.POSITIVE_INFINITY &&
+      hasOrdinaryState(connection)
+    );
+  }
+
+  /** Serves or starts the burst that `isNext` has just found at `offset`. Returns false if it takes the usual path. */
+  tryStart(offset: number): boolean {
+    const connection = this.#connection;
+    const { gateway, prefix, protocol } = connection;
+    const burst = takeBurst(gateway.node, commands, protocol, prefix !== '');
+    const { ends, text, operations } = burst;
+    if (ends.length === 0) return false;
+    if (operations === null) {
+      this.#consume(burst, ends.length, offset);
+      this.#host.send(text as string);
+      return true;
+    }
+    const isSplit = commands.end === ends.at(-1) ? commands.isAtOther : prefix === '';
+    // One command has a native request (X1), and a batch or wave would serve these together with those that follow.
+    if (isSplit || (ends.length === 1 && commands.end === ends[0]) || !(prefix !== '' || gateway.isStrict)) {
+      this.#skipped = ends.length - 1;
+      return false;
+    }
+    void this.#send(burst, operations, offset);
+    return true;
+  }
+
+  async #send(burst: Burst, operations: Uint8Array, offset: number): Promise<void> {
+    const connection = this.#connection;
+    const { gateway, protocol } = connection;
+    const first = operationsIn(operations, 0, operations.length);
+    first.next();
+    const step = plainStep(AtomicKind.get, latin1Of(operations, first.keyStart, first.keyEnd));
+    const complete = this.#host.reserve();
+    const total = burst.ends.length;
+    this.isRunning = true;
+    this.readCount = burst.text === null ? total : 0;
+    let [replies, count]: [string | OutageError, number] = ['', 0];
+    try {
+      const reply = await gateway.keys.client
+        .transactionParts()
+        .send(burst.text === null ? MGET : ATOM, step, operations);
+      if (burst.text === null) ({ text: replies, count } = repliesOfRead(reply, protocol));
+      else if (reply[DONE_OUTCOME] === DoneOutcome.applied) [replies, count] = [burst.text, total];
+    } catch (error) {
+      const reply = gateway.toReply(error);
+      if (reply instanceof OutageError) {
+        [replies, count] = [reply, total];
+        connection.scheduler.recordOutage(slotOf(connection, step.key), burst.text === null ? 'read' : 'write');
+      }
+    }
+    this.isRunning = false;
+    this.readCount = 0;
+    if (count > 0) this.#consume(burst, count, offset);
+    this.#skipped = count === 0 ? total * this.#backoff : 0;
+    this.#backoff = count === 0 ? Math.min(4 * this.#backoff, BACKOFF_MAX) : Math.max(1, this.#backoff >> 1);
+    complete(replies, count);
+  }
+
+  #consume({ ends, name }: Burst, count: number, offset: number): void {
+    this.#connection.command = name;
+    this.#host.consume((ends[count - 1] as number) - offset, count);
+  }
+}
