@@ -3,7 +3,6 @@
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import type { Outline } from '../client/connection/reply-decoders.ts';
 import type { Node } from '../node/node.ts';
-import type { PartitionPrimary } from '../node/partition/partition-primary.ts';
 import { NOT_NOW } from '../node/partition/partition-reads.ts';
 import { VALUE_PREFIX_BYTES } from '../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
@@ -20,13 +19,10 @@ export function partitionAt({ context }: Node, bytes: Uint8Array, length: number
   return partitionOfSlot(hashSlot(bytes, 0, length), context.partitionCount);
 }
 
-/** Counts a read, and returns the key's slot on its primary, −1 if it is absent, or NOT_NOW if the read must wait. */
-export function slotNowOf(node: Node, primary: PartitionPrimary, key: Uint8Array): number {
-  const slot = node.context.stopping ? NOT_NOW : primary.reads.slotNow(key);
-  if (slot === NOT_NOW) return slot;
+/** Counts a read that was served without a request, for the metrics and the hot keys. */
+export function countSyncRead(node: Node, key: Uint8Array): void {
   node.requestStats.countSyncRead();
   node.dataPlane.hotKeys.counts.read(key, 0, key.length, false);
-  return slot;
 }
 
 /**
@@ -37,9 +33,10 @@ export function slotNowOf(node: Node, primary: PartitionPrimary, key: Uint8Array
  */
 export function tryReadSync(node: Node, key: Uint8Array, scratch?: Buffer): Found | undefined {
   const primary = node.context.primaries[partitionOf(node, key)];
-  if (!primary) return undefined;
-  const slot = slotNowOf(node, primary, key);
+  if (!primary || node.context.stopping) return undefined;
+  const slot = primary.reads.slotNow(key);
   if (slot === NOT_NOW) return undefined;
+  countSyncRead(node, key);
   if (slot < 0) return null;
   const { keys } = primary.state;
   const size = keys.valueLength(slot);

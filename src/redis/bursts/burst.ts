@@ -1,21 +1,20 @@
-/** Builds the request and the replies of a burst from bytes (X29). All bursts share the buffers, and never yield in them. */
+/** Builds the request and the replies of a burst from bytes (X29). Each function empties the buffers that it uses. */
 import { bytesEqual, copyBytes, hashBytes, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
-import { partitionAt, slotNowOf } from '../../gateway/local-reads.ts';
+import { countSyncRead, partitionAt } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { NOT_NOW } from '../../node/partition/partition-reads.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { encodeReply, latin1Of, OK, type Protocol } from '../reply.ts';
-import { MARK_START, type PlainCommands } from './plain-commands.ts';
+import { encodeReply, OK, type Protocol } from '../reply.ts';
+import type { PlainCommands } from './plain-commands.ts';
+import { REPLY_BYTES_MAX, ReplyWriter } from './reply-writer.ts';
 
 /** The limits of a batch (X4), so that a long pipeline needs no more syncs of the store. */
 const COMMANDS_MAX = 1024;
 /** The most GETs of a burst that only reads. Those whose values do not fit into its reply are sent again. */
 const READS_MAX = 256;
 /** The size of the request or of the replies at which a burst takes no further command. */
-const BYTES_MAX: number = 256 * 1024;
-/** A reply of the primary is translated up to this size. */
-const REPLY_BYTES_MAX: number = 1024 * 1024;
+const BYTES_MAX: number = 512 * 1024;
 const SPARE_BYTES: number = 2 * INLINE_VALUE_BYTES_MAX;
 const REVISION_BYTES = 8;
 const OK_TEXT = encodeReply(OK, 2);
@@ -32,43 +31,7 @@ export interface Burst {
   operations: Uint8Array | null;
 }
 
-/** Writes RESP replies. */
-class Replies {
-  length = 0;
-  readonly #bytes: Uint8Array = new Uint8Array(REPLY_BYTES_MAX + SPARE_BYTES);
-
-  addText(text: string): void {
-    for (let at = 0; at < text.length; at += 1) this.#bytes[this.length++] = text.charCodeAt(at);
-  }
-
-  /** Adds a stored value. Returns false if it is large, or may be a collection. */
-  tryAddValue(source: Uint8Array, start: number, size: number): boolean {
-    if (size > INLINE_VALUE_BYTES_MAX || (size > 0 && source[start] === MARK_START)) return false;
-    this.addText('$');
-    this.addText(`${size}`);
-    this.addText('\r\n');
-    copyBytes(source, start, start + size, this.#bytes, this.length);
-    this.length += size;
-    this.addText('\r\n');
-    return true;
-  }
-
-  tryAddSlot(keys: Keys, slot: number, protocol: Protocol): boolean {
-    if (slot < 0) this.addText(encodeReply(null, protocol));
-    else if (keys.valueLength(slot) === 0) return this.tryAddValue(this.#bytes, 0, 0);
-    return slot < 0 || this.tryAddValue(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueLength(slot));
-  }
-
-  take(): string {
-    const text = latin1Of(this.#bytes, 0, this.length);
-    this.length = 0;
-    return text;
-  }
-}
-
-type Keys = NonNullable<Node['context']['primaries'][number]>['state']['keys'];
-
-const replies = new Replies();
+const replies = new ReplyWriter();
 const request: Buffer = Buffer.allocUnsafeSlow(BYTES_MAX + SPARE_BYTES);
 
 /** Appends the head and the key of an operation at `at`, and returns the offset of its argument. */
@@ -106,9 +69,11 @@ function readLocally(
 ): void {
   do {
     const primary = node.context.primaries[partitionOf()];
-    if (!primary) break;
-    const slot = slotNowOf(node, primary, commands.key.subarray(0, commands.keyLength));
+    if (!primary || node.context.stopping) break;
+    const key = commands.key.subarray(0, commands.keyLength);
+    const slot = primary.reads.slotNow(key);
     if (slot === NOT_NOW || !replies.tryAddSlot(primary.state.keys, slot, protocol)) break;
+    countSyncRead(node, key);
     burst.ends.push(commands.end);
   } while (burst.ends.length < READS_MAX && replies.length < BYTES_MAX && commands.next() && commands.name === 'get');
   burst.text = replies.take();

@@ -56,6 +56,8 @@ export class Bursts {
     // A command must not wait for a unit whose batch or wave it could join, or with which it may run concurrently.
     if (scheduler.size > 0 && (prefix === '' || !scheduler.hasStartedAll)) return false;
     if (!commands.reset(bytes, offset, prefix, user).next()) return false;
+    // A single command has a native request (X1).
+    if (commands.end === bytes.length && scheduler.size === 0) return false;
     const isObserved = gateway.sampler.current !== null || gateway.node.context.audit.hasPrefixes;
     return (
       !isObserved &&
@@ -77,9 +79,9 @@ export class Bursts {
       this.#host.send(text as string);
       return true;
     }
-    const isSplit = commands.end === ends.at(-1) ? commands.isAtOther : prefix === '';
-    // One command has a native request (X1), and a batch or wave would serve these together with those that follow.
-    if (isSplit || (ends.length === 1 && commands.end === ends[0]) || !(prefix !== '' || gateway.isStrict)) {
+    // A batch or a wave serves these commands together with those that follow, except for reads before a write (X25).
+    const isSplit = commands.end === ends.at(-1) ? commands.isAtOther : prefix === '' || text !== null;
+    if (isSplit || (prefix === '' && !gateway.isStrict)) {
       this.#skipped = ends.length - 1;
       return false;
     }

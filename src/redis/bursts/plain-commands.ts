@@ -58,9 +58,9 @@ export class PlainCommands {
     this.keyLength = this.#prefix.length + bulk.end - bulk.start;
     if (count > 2 && !this.#takeSet(count)) return false;
     const user = this.#user;
-    if (user !== SUPERUSER && !user.may(count === 2 ? 'read' : 'write', this.key.subarray(0, this.keyLength)))
-      return false;
+    if (user !== SUPERUSER && !user.may(count === 2 ? 'read' : 'write', this.key, 0, this.keyLength)) return false;
     this.end = bulk.end + 2;
+    this.isAtOther = false;
     return true;
   }
 

@@ -26,6 +26,7 @@ const DELAYING_ROUNDS = 16;
 export class Scheduler {
   readonly #runner: Runner;
   readonly #onDelayed: () => void;
+  readonly #onIdle: () => void;
   /** True if all units share one lane. */
   #isStrict = true;
   /** The number of times that a request has had to wait for the end of one in another slot. */
@@ -44,9 +45,10 @@ export class Scheduler {
   /** The number of values that the unfinished units can return. */
   valueCount = 0;
 
-  constructor(runner: Runner, onDelayed: () => void) {
+  constructor(runner: Runner, onDelayed: () => void, onIdle: () => void) {
     this.#runner = runner;
     this.#onDelayed = onDelayed;
+    this.#onIdle = onIdle;
   }
 
   /** Sets the order of the units that are added from now on. Returns false if the others must end first. */
@@ -175,6 +177,7 @@ export class Scheduler {
     for (const one of ended) this.#remove(one, startable);
     for (const one of startable) this.#start(one);
     for (const one of ended) one.onEnded(one === unit ? outcome : new OutageError(false, SKIPPED_TEXT));
+    if (this.#unfinished.size === 0) this.#onIdle();
   }
 
   /** Records the failure of a unit, and returns it with the units that wait for it, directly or indirectly. */

@@ -53,7 +53,14 @@ class Model {
       (error) => replyOfError(error) as ReplyError,
     );
     this.#isStrict = isStrict;
-    this.#schedulers = [0, 1].map(() => new Scheduler(executor, () => undefined));
+    this.#schedulers = [0, 1].map(
+      () =>
+        new Scheduler(
+          executor,
+          () => undefined,
+          () => undefined,
+        ),
+    );
     for (const scheduler of this.#schedulers) scheduler.trySetOrder(isStrict);
   }
 

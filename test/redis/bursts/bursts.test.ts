@@ -1,9 +1,11 @@
 /** X29: runs of plain GETs and SETs, on a simulated cluster. */
-import { METRIC_KINDS } from '../../src/protocol/operation-row.ts';
-import { nodeOf } from '../node/support/coordination.ts';
-import { type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
-import { inTurn, pipelined } from './support/clients.ts';
-import { codesOf, SimGateway } from './support/simulated.ts';
+import type { Channel } from '../../../src/base/ports.ts';
+import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
+import { encodeCommand } from '../../../tools/resp-client.ts';
+import { nodeOf } from '../../node/support/coordination.ts';
+import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+import { inTurn, pipelined } from '../support/clients.ts';
+import { codesOf, SimGateway } from '../support/simulated.ts';
 
 const PREFIX = 'redis/{db1}/';
 
@@ -71,4 +73,39 @@ scenario('after an outage fails a burst, the commands that have waited for it do
   t.deepEqual(codesOf(replies), Array(6).fill('-CLUSTERDOWN'));
   await c.sleep(5000);
   t.deepEqual(await pipelined(redis, 'GET a', 'GET b', 'GET c'), ['old', null, null]);
+});
+
+scenario('a burst behind a waiting KV.LOCK runs before the lock is granted', {}, async (t, c) => {
+  const { redis } = await connected(c);
+  const lock = await c.client.acquire(`${PREFIX}job`);
+  redis.send(['KV.LOCK', 'job', '10000', 'WAIT', '60000'], ['SET', 'a', 'new'], ['SET', 'b', 'new']);
+  await c.sleep(500);
+  t.is(await c.client.get(`${PREFIX}b`), 'new');
+  await lock.release();
+  t.true(Array.isArray(await redis.next()));
+});
+
+scenario('a long pipeline that arrives in arbitrary chunks takes effect in order', {}, async (t, c) => {
+  for (const [database, seat] of [c.primary, c.backups[0], c.backups[1]].entries()) {
+    let channel: Channel | undefined;
+    const redis = await new SimGateway(c, seat).connect((opened) => (channel = opened));
+    await redis.call('SELECT', database);
+    const { random } = c.sim.addBystander(`commands ${database}`);
+    const model = new Map<string, string>();
+    const steps = Array.from({ length: 4000 }, (_, at): [string[], string | null] => {
+      const key = `{tag}${random.u32() % 300}`;
+      if (random.u32() % 8 < at / 500) return [['GET', key], model.get(key) ?? null];
+      model.set(key, `${at}`.padEnd(random.u32() % 400));
+      return [['SET', key, model.get(key) as string], '+OK'];
+    });
+    const bytes = Buffer.from(steps.map(([command]) => encodeCommand(command)).join(''));
+    for (let at = 0; at < bytes.length; await c.sleep(0.1))
+      channel?.write(bytes.subarray(at, (at += 1 + (random.u32() % 9000))));
+    const replies = [];
+    while (replies.length < steps.length) replies.push(await redis.next());
+    t.deepEqual(
+      replies,
+      steps.map(([, reply]) => reply),
+    );
+  }
 });

@@ -1,0 +1,42 @@
+/** Collects the encoded replies of a burst, and copies their values without creating a string for each. */
+import { copyBytes } from '../../base/bytes.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { encodeReply, latin1Of, type Protocol } from '../reply.ts';
+import { MARK_START } from './plain-commands.ts';
+
+/** The length from which no further reply may be added. */
+export const REPLY_BYTES_MAX: number = 1024 * 1024;
+
+export class ReplyWriter {
+  length = 0;
+  readonly #bytes: Uint8Array = new Uint8Array(REPLY_BYTES_MAX + 2 * INLINE_VALUE_BYTES_MAX);
+
+  addText(text: string): void {
+    for (let at = 0; at < text.length; at += 1) this.#bytes[this.length++] = text.charCodeAt(at);
+  }
+
+  /** Adds a stored value. Returns false if it is large, or may be a collection. */
+  tryAddValue(source: Uint8Array, start: number, size: number): boolean {
+    if (size > INLINE_VALUE_BYTES_MAX || (size > 0 && source[start] === MARK_START)) return false;
+    this.addText('$');
+    this.addText(`${size}`);
+    this.addText('\r\n');
+    copyBytes(source, start, start + size, this.#bytes, this.length);
+    this.length += size;
+    this.addText('\r\n');
+    return true;
+  }
+
+  tryAddSlot(keys: KeyTable, slot: number, protocol: Protocol): boolean {
+    if (slot < 0) this.addText(encodeReply(null, protocol));
+    else if (keys.valueLength(slot) === 0) return this.tryAddValue(this.#bytes, 0, 0);
+    return slot < 0 || this.tryAddValue(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueLength(slot));
+  }
+
+  take(): string {
+    const text = latin1Of(this.#bytes, 0, this.length);
+    this.length = 0;
+    return text;
+  }
+}
