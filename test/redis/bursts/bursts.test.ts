@@ -77,7 +77,7 @@ scenario('after an outage fails a burst, the commands that have waited for it do
 
 scenario('a burst behind a waiting KV.LOCK runs before the lock is granted', {}, async (t, c) => {
   const { redis } = await connected(c);
-  const lock = await c.client.acquire(`${PREFIX}job`);
+  const lock = await c.client.lock(`${PREFIX}job`);
   redis.send(['KV.LOCK', 'job', '10000', 'WAIT', '60000'], ['SET', 'a', 'new'], ['SET', 'b', 'new']);
   await c.sleep(500);
   t.is(await c.client.get(`${PREFIX}b`), 'new');
@@ -99,8 +99,12 @@ scenario('a long pipeline that arrives in arbitrary chunks takes effect in order
       return [['SET', key, model.get(key) as string], '+OK'];
     });
     const bytes = Buffer.from(steps.map(([command]) => encodeCommand(command)).join(''));
-    for (let at = 0; at < bytes.length; await c.sleep(0.1))
-      channel?.write(bytes.subarray(at, (at += 1 + (random.u32() % 9000))));
+    for (let at = 0; at < bytes.length;) {
+      const end = at + 1 + (random.u32() % 9000);
+      channel?.write(bytes.subarray(at, end));
+      at = end;
+      await c.sleep(0.1);
+    }
     const replies = [];
     while (replies.length < steps.length) replies.push(await redis.next());
     t.deepEqual(

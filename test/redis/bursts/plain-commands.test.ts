@@ -7,11 +7,12 @@ import { CommandParser } from '../../../src/redis/parser.ts';
 import { encodeCommand } from '../../../tools/resp-client.ts';
 import fc from '../../helpers/fast-check.ts';
 
+const cursor = new PlainCommands();
 const bytesOf = (line: string): Buffer => Buffer.from(encodeCommand(line.split(' ')), 'latin1');
 
 /** Returns the key, value and TTL of the first command, or null if it is not plain. */
 function scan(bytes: Buffer, user = SUPERUSER): unknown[] | null {
-  const commands = new PlainCommands().reset(bytes, 0, 'db/', user);
+  const commands = cursor.reset(bytes, 0, 'db/', user);
   if (!commands.next()) return null;
   const key = Buffer.from(commands.key).toString('latin1', 0, commands.keyLength);
   const { name, valueStart, valueEnd, ttlMs } = commands;
@@ -56,7 +57,7 @@ test('after any damage, the cursor takes only what the parser reads as the same 
     if (key === undefined) return;
     const parser = new CommandParser();
     const args = parser.next(bytes) ?? [];
-    t.deepEqual([key, value, bytes.length], [`db/${args[1]}`, args[args.length === 4 ? 3 : 2], parser.offset]);
+    t.deepEqual([key, value, cursor.end], [`db/${args[1]}`, args[args.length === 4 ? 3 : 2], parser.offset]);
   });
   await fc.assert(property, { numRuns: 2000 });
 });
