@@ -3,12 +3,16 @@
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import type { Outline } from '../client/connection/reply-decoders.ts';
 import type { Node } from '../node/node.ts';
+import type { PartitionPrimary } from '../node/partition/partition-primary.ts';
 import { NOT_NOW } from '../node/partition/partition-reads.ts';
 import { VALUE_PREFIX_BYTES } from '../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 
 /** The result of a key lookup, or null if the key does not exist. */
 export type Found = Outline<Buffer> | null;
+
+/** The keys of a replica on this node. */
+export type ReplicaKeys = PartitionPrimary['state']['keys'];
 
 export function partitionOf(node: Node, key: Uint8Array): number {
   return partitionAt(node, key, key.length);

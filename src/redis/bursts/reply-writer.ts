@@ -1,6 +1,6 @@
 /** Collects the encoded replies of a burst, and copies their values without creating a string for each. */
 import { copyBytes } from '../../base/bytes.ts';
-import type { KeyTable } from '../../keyspace/key-table.ts';
+import type { ReplicaKeys } from '../../gateway/local-reads.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { encodeReply, latin1Of, type Protocol } from '../reply.ts';
 import { MARK_START } from './plain-commands.ts';
@@ -28,7 +28,7 @@ export class ReplyWriter {
     return true;
   }
 
-  tryAddSlot(keys: KeyTable, slot: number, protocol: Protocol): boolean {
+  tryAddSlot(keys: ReplicaKeys, slot: number, protocol: Protocol): boolean {
     if (slot < 0) this.addText(encodeReply(null, protocol));
     else if (keys.valueLength(slot) === 0) return this.tryAddValue(this.#bytes, 0, 0);
     return slot < 0 || this.tryAddValue(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueLength(slot));

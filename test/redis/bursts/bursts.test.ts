@@ -78,7 +78,7 @@ scenario('after an outage fails a burst, the commands that have waited for it do
 scenario('a burst behind a waiting KV.LOCK runs before the lock is granted', {}, async (t, c) => {
   const { redis } = await connected(c);
   const lock = await c.client.lock(`${PREFIX}job`);
-  redis.send(['KV.LOCK', 'job', '10000', 'WAIT', '60000'], ['SET', 'a', 'new'], ['SET', 'b', 'new']);
+  redis.send(['KV.LOCK', 'job', 'WAIT', '60000'], ['SET', 'a', 'new'], ['SET', 'b', 'new']);
   await c.sleep(500);
   t.is(await c.client.get(`${PREFIX}b`), 'new');
   await lock.release();
