@@ -19,7 +19,7 @@ import { onStopSignal } from '../shared/stop-signals.ts';
 import { earlyKillAdvice, onLauncherGone, reportReady } from './launcher.ts';
 import { EXPOSED_SECRET, type NodeConfiguration } from './node-configuration.ts';
 import { UNKNOWN_VARIABLE } from './unknown-variables.ts';
-import { limitYoungGeneration, tuneV8During, v8Flags } from './v8-flags.ts';
+import { limitYoungGeneration, scaleOldGeneration, tuneV8During, v8Flags } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
@@ -39,7 +39,10 @@ export async function serve({ options, exposedSecrets, unknownVariables }: NodeC
   limitYoungGeneration();
   void node.serving().then(() => node.log.write('info', 'serving', { address: node.address }));
   void node.ready().then(
-    () => reportReady(node.address),
+    () => {
+      scaleOldGeneration(complete.maxMemoryBytes ?? 0);
+      reportReady(node.address);
+    },
     () => undefined, // `node.failed` reports the same error below.
   );
   const reason = await Promise.race([stop.promise, node.failed]);

@@ -38,6 +38,12 @@ const LOADING_FLAGS: Readonly<Record<string, number>> = { '--heap-growing-percen
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
 
+/** The garbage that a node with a small heap may accumulate, at most and as a share of `--max-memory`. */
+const GARBAGE_BYTES_MAX = 96 * 1024 * 1024;
+const GARBAGE_SHARE = 1 / 16;
+const GROWTH_PERCENT = { min: 100, max: 400 } as const;
+const GROWTH_CHECK_MS = 1000;
+
 /** The size from which a half of the young generation stops growing. V8 doubles the halves, so they end at 8 MiB. */
 const SEMI_SPACE_BYTES = 6 * 1024 * 1024;
 const SEMI_SPACE_CHECK_MS = 250;
@@ -73,6 +79,33 @@ export function tuneV8During(startUp: Promise<void>): void {
     tuneV8();
   };
   startUp.then(onEnd, onEnd);
+}
+
+/** Returns how far the old generation may grow before its next collection, given the size of its contents. */
+export function growthPercentOf(liveBytes: number, maxMemoryBytes: number): number {
+  const garbageBytes = Math.min(GARBAGE_BYTES_MAX, GARBAGE_SHARE * (maxMemoryBytes || Number.POSITIVE_INFINITY));
+  return Math.max(GROWTH_PERCENT.min, Math.min(GROWTH_PERCENT.max, 100 * Math.round(garbageBytes / liveBytes)));
+}
+
+/**
+ * Lets a small heap grow further, because each large value counts against it until a full collection. V8 reads its own
+ * flag for a minimum size only at the start. Call it when the node is ready.
+ */
+export function scaleOldGeneration(maxMemoryBytes: number): void {
+  if (!v8Flags(process.versions.v8, process.execArgv).some((flag) => flag.startsWith('--heap-growing-percent'))) return;
+  let current: number = GROWTH_PERCENT.min;
+  const check = (): void => {
+    // The heap's garbage counts as live here, which can only make the growth smaller.
+    const spaces = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith('new_'));
+    const percent = growthPercentOf(
+      spaces.reduce((sum, space) => sum + space.space_used_size, 0),
+      maxMemoryBytes,
+    );
+    if (percent !== current) setFlagsFromString(`--heap-growing-percent=${percent}`);
+    current = percent;
+    systemTimers.after(GROWTH_CHECK_MS, check).keepProcess?.(false);
+  };
+  check();
 }
 
 /**

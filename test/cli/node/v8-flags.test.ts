@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import test from 'ava';
-import { v8Flags } from '../../../src/cli/node/v8-flags.ts';
+import { growthPercentOf, v8Flags } from '../../../src/cli/node/v8-flags.ts';
 
 const source = new URL('../../../src/cli/node/v8-flags.ts', import.meta.url);
 
@@ -14,6 +14,18 @@ test('v8Flags returns tuning flags only for the supported V8 version, and omits 
 
 test('v8Flags does not delay optimization while a node loads its keys', (t) => {
   t.notRegex(v8Flags('14.6.202.34', [], true).join(), /turbofan/);
+});
+
+test('only a small heap on a node with much memory may grow by more than its size', (t) => {
+  const percentOf = (heapMib: number, limitMib: number): number => growthPercentOf(heapMib << 20, limitMib * 2 ** 20);
+  t.deepEqual(
+    [0, 8192, 1024, 512, 64].map((limit) => percentOf(24, limit)),
+    [400, 400, 300, 100, 100],
+  );
+  t.deepEqual(
+    [1, 48, 70, 1000].map((heap) => percentOf(heap, 8192)),
+    [400, 200, 100, 100],
+  );
 });
 
 // This test fails when the project moves to a new V8 version, whose flags must then be measured again.
