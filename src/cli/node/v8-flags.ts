@@ -42,7 +42,9 @@ const LOADING_CHECK_MS = 50;
 const GARBAGE_BYTES_MAX = 96 * 1024 * 1024;
 const GARBAGE_SHARE = 1 / 16;
 const GROWTH_PERCENT = { min: 100, max: 400 } as const;
-const GROWTH_CHECK_MS = 1000;
+const GROWTH_CHECK_MS = 500;
+/** Large buffers count as turning over for this many checks after their total has changed by this much in one. */
+const TURNOVER = { bytes: 4 * 1024 * 1024, checks: 20 } as const;
 
 /** The size from which a half of the young generation stops growing. V8 doubles the halves, so they end at 8 MiB. */
 const SEMI_SPACE_BYTES = 6 * 1024 * 1024;
@@ -88,19 +90,20 @@ export function growthPercentOf(liveBytes: number, maxMemoryBytes: number): numb
 }
 
 /**
- * Lets a small heap grow further, because each large value counts against it until a full collection. V8 reads its own
- * flag for a minimum size only at the start. Call it when the node is ready.
+ * Lets a small heap grow further while large buffers turn over, because each counts against it until a full collection.
+ * At other times, the growth would only cost page faults. V8 reads its own flag for a minimum size only at the start.
+ * Call it when the node is ready.
  */
 export function scaleOldGeneration(maxMemoryBytes: number): void {
   if (!v8Flags(process.versions.v8, process.execArgv).some((flag) => flag.startsWith('--heap-growing-percent'))) return;
   let current: number = GROWTH_PERCENT.min;
+  let [lastBytes, checksLeft] = [getHeapStatistics().external_memory, 0];
   const check = (): void => {
+    const { external_memory: bytes, used_heap_size: heapBytes } = getHeapStatistics();
+    checksLeft = Math.abs(bytes - lastBytes) >= TURNOVER.bytes ? TURNOVER.checks : checksLeft - 1;
+    lastBytes = bytes;
     // The heap's garbage counts as live here, which can only make the growth smaller.
-    const spaces = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith('new_'));
-    const percent = growthPercentOf(
-      spaces.reduce((sum, space) => sum + space.space_used_size, 0),
-      maxMemoryBytes,
-    );
+    const percent = checksLeft > 0 ? growthPercentOf(heapBytes, maxMemoryBytes) : GROWTH_PERCENT.min;
     if (percent !== current) setFlagsFromString(`--heap-growing-percent=${percent}`);
     current = percent;
     systemTimers.after(GROWTH_CHECK_MS, check).keepProcess?.(false);
