@@ -18,7 +18,8 @@ import type { HistoryPolicy, SelectedPolicy } from './selection.ts';
 const KEYS_PER_BATCH = 250;
 
 export const SKIP_REASONS = {
-  truncated: 'its history no longer reaches back to that time',
+  truncated:
+    'its history may no longer reach back to that time; look for the version with keyval history, and use --to',
   changed: 'it has changed during the rollback',
   ephemeral: 'it is now ephemeral',
   expiring: 'its value has a TTL and is therefore not in the history; --force overwrites it',
@@ -62,7 +63,7 @@ export function findGap(policy: HistoryPolicy, atMs: number): string | null {
   const sinceMs = completeSinceMs(rules);
   if (atMs >= sinceMs) return null;
   const ttl = `its TTL ${rules.historyTtlMs === policy.historyTtlMs ? 'is' : 'was'} ${durationText(rules.historyTtlMs)}`;
-  const cause = sinceMs === rules.historySinceMs ? 'its policy changed then' : ttl;
+  const cause = sinceMs === rules.historySinceMs ? 'its recording started or restarted then' : ttl;
   return `the history of ${quoted(policy.prefix)} is complete only since ${exactTimeText(sinceMs)}, because ${cause}`;
 }
 

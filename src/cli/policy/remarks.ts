@@ -47,6 +47,6 @@ export function remarksOnRollback(prefix: string, before: readonly Policy[], aft
   if (earlier === undefined) return [`${subject} cannot reach back beyond this change, but --to can`];
   const { history, historyTtlMs, historySinceMs } = earlier;
   return [
-    `${subject} reaches back to ${exactTimeText(historySinceMs)} at most, and applies history=${history} and a TTL of ${durationText(historyTtlMs)} to the times before this change`,
+    `the change applies from now on; ${subject} reaches back to ${exactTimeText(historySinceMs)}, and applies history=${history} and a TTL of ${durationText(historyTtlMs)} to earlier times`,
   ];
 }

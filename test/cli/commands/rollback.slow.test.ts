@@ -122,7 +122,7 @@ test.serial('rollback --at reports the keys that it cannot restore safely, and e
     await kv.register(`config/${name}`, 'new');
   }
   const notes = [
-    "skipped 'config/busy': its history no longer reaches back to that time",
+    "skipped 'config/busy': its history may no longer reach back to that time; look for the version with keyval history, and use --to",
     "skipped 'config/ephemeral': it is now ephemeral",
     "skipped 'config/had-ttl': it had a TTL at that time or later, and the history does not save such values; --force deletes it",
     "skipped 'config/overwritten': its value has a TTL and is therefore not in the history; --force overwrites it",
@@ -181,7 +181,11 @@ test.serial('rollback rejects a time that the history does not cover, and invali
   await kv.put('config/k', 'v');
   await sleep(1000);
   const cases: [string, number, RegExp][] = [
-    ['--prefix config/ --at 1h', 2, /'config\/' is complete only since .*Z, because its policy changed then/],
+    [
+      '--prefix config/ --at 1h',
+      2,
+      /'config\/' is complete only since .*Z, because its recording started or restarted then/,
+    ],
     [`--prefix brief/ --at ${at}`, 2, /because its TTL is 1s/],
     [`--prefix other/ --at ${at}`, 3, /no policy records the changes of the prefix 'other\/'/],
     ['config/k --at 2999-01-01T00:00Z', 2, /must be in the past/],
