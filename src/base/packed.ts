@@ -29,6 +29,8 @@ export interface PackedIndex {
 }
 
 const MARK = '\xff\x03\xf7\x54\x6c\x3f\x84\x61\x34\xed\x1b\x4d';
+/** A value that starts with any other byte is an ordinary string. */
+export const MARK_START: number = MARK.charCodeAt(0);
 const FORMAT = 1;
 /** The value types, indexed by their type byte. */
 const TYPES: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset'];
@@ -52,7 +54,7 @@ export function headerOf(type: ValueType): string {
 }
 
 export function hasMark(value: string): boolean {
-  return value.length >= MARK.length && value.charCodeAt(0) === 0xff && value.startsWith(MARK);
+  return value.length >= MARK.length && value.charCodeAt(0) === MARK_START && value.startsWith(MARK);
 }
 
 function byteAt(value: string | Uint8Array, at: number): number {

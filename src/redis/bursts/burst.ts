@@ -5,12 +5,11 @@ import type { Node } from '../../node/node.ts';
 import { NOT_NOW } from '../../node/partition/partition-reads.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { BATCH_UNITS_MAX } from '../execution/batches.ts';
 import { encodeReply, OK, type Protocol } from '../reply.ts';
 import type { PlainCommands } from './plain-commands.ts';
 import { REPLY_BYTES_MAX, ReplyWriter } from './reply-writer.ts';
 
-/** The limits of a batch (X4), so that a long pipeline needs no more syncs of the store. */
-const COMMANDS_MAX = 1024;
 /** The most GETs of a burst that only reads. Those whose values do not fit into its reply are sent again. */
 const READS_MAX = 256;
 /** The size of the request or of the replies at which a burst takes no further command. */
@@ -152,7 +151,7 @@ function takeWrites(
     burst.ends.push(commands.end);
     burst.name = commands.name;
   } while (
-    burst.ends.length < COMMANDS_MAX &&
+    burst.ends.length < BATCH_UNITS_MAX &&
     at + replies.length < BYTES_MAX &&
     commands.next() &&
     partitionOf() === partition

@@ -25,8 +25,8 @@ export interface BurstHost {
   consume(bytes: number, count: number): void;
   /** Sends the encoded replies of a burst that needed no request. */
   send(text: string): void;
-  /** Reserves the position of a burst's replies, and returns the function that sends them or their error. */
-  reserve(): (replies: string | OutageError, count: number) => void;
+  /** Reserves the position and the memory of a burst's replies. Returns the function that sends them or their error. */
+  reserve(bytes: number): (replies: string | OutageError, count: number) => void;
 }
 
 export class Bursts {
@@ -95,7 +95,7 @@ export class Bursts {
     const first = operationsIn(operations, 0, operations.length);
     first.next();
     const step = plainStep(AtomicKind.get, latin1Of(operations, first.keyStart, first.keyEnd));
-    const complete = this.#host.reserve();
+    const complete = this.#host.reserve(operations.length + (burst.text?.length ?? 0));
     const total = burst.ends.length;
     this.isRunning = true;
     this.readCount = burst.text === null ? total : 0;

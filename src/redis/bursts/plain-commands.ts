@@ -1,13 +1,12 @@
 /** Finds the plain GETs and SETs at the start of a connection's input, without creating strings for them (X29). */
 import { copyBytes } from '../../base/bytes.ts';
+import { MARK_START } from '../../base/packed.ts';
 import { SUPERUSER } from '../../node/access/access.ts';
 import type { User } from '../../node/access/user.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ASTERISK, BulkString, CR, LF, ZERO } from '../parser.ts';
 
-/** The first byte of the mark of a collection (Y1). A value that starts with it takes the usual path. */
-export const MARK_START = 0xff;
-const KEY_BYTES_MAX = 1024;
+const PLAIN_KEY_BYTES_MAX = 1024;
 const PREFIX_BYTES_MAX = 64;
 const TTL_DIGITS_MAX = 9;
 const LOWER_CASE = 0x20;
@@ -19,7 +18,7 @@ export class PlainCommands {
   end = 0;
   name: 'get' | 'set' | 'setex' | 'psetex' = 'get';
   /** The key with its database's prefix is `key[0, keyLength)`. */
-  readonly key: Uint8Array = new Uint8Array(PREFIX_BYTES_MAX + KEY_BYTES_MAX);
+  readonly key: Uint8Array = new Uint8Array(PREFIX_BYTES_MAX + PLAIN_KEY_BYTES_MAX);
   keyLength = 0;
   valueStart = 0;
   valueEnd = 0;
@@ -53,7 +52,7 @@ export class PlainCommands {
     if (count === 4) this.name = this.#is('setex') ? 'setex' : 'psetex';
     else this.name = count === 2 ? 'get' : 'set';
     if (!this.#is(this.name) || !this.#nextArgument() || bulk.start === bulk.end) return false;
-    if (bulk.end - bulk.start > KEY_BYTES_MAX) return false;
+    if (bulk.end - bulk.start > PLAIN_KEY_BYTES_MAX) return false;
     copyBytes(bytes, bulk.start, bulk.end, this.key, this.#prefix.length);
     this.keyLength = this.#prefix.length + bulk.end - bulk.start;
     if (count > 2 && !this.#takeSet(count)) return false;

@@ -1,9 +1,9 @@
 /** Collects the encoded replies of a burst, and copies their values without creating a string for each. */
 import { copyBytes } from '../../base/bytes.ts';
+import { MARK_START } from '../../base/packed.ts';
 import type { ReplicaKeys } from '../../gateway/local-reads.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { encodeReply, latin1Of, type Protocol } from '../reply.ts';
-import { MARK_START } from './plain-commands.ts';
 
 /** The length from which no further reply may be added. */
 export const REPLY_BYTES_MAX: number = 1024 * 1024;

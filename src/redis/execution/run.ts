@@ -55,8 +55,6 @@ export class Run extends Overlay {
   revises = false;
   /** The keys of bulk deletes, which may expire before the commit even if their counts cannot be corrected (X3). */
   bulkDeleted: string[] | null = null;
-  /** True if the units are of connections that have no common key (X4). */
-  isShared = false;
   readonly source: Source;
   /** The calls that ran with `isRevisable`, each with the list and the index of its reply. */
   #revisableCalls: (readonly [Call, Reply[], number])[] | null = null;

@@ -4,8 +4,8 @@ import { KeyvalError } from '../../errors.ts';
 
 /** Makes the connections of a shared batch run separately. The batch has had no effect. */
 export const CONFLICTED: KeyvalError = new KeyvalError('KV_TOO_LARGE', 'a shared batch has conflicted repeatedly');
-/** Like `CONFLICTED`, for a script that needs several runs or slices, for which no other connection should wait. */
-export const PROLONGED: KeyvalError = new KeyvalError('KV_TOO_LARGE', 'a script prolongs a shared batch');
+/** Like `CONFLICTED`, for a unit that needs a pause, several runs or slices, for which no other connection should wait. */
+export const PROLONGED: KeyvalError = new KeyvalError('KV_TOO_LARGE', 'a unit prolongs a shared batch');
 
 const MARK_MS = 1000;
 const MARKS_MAX = 1024;

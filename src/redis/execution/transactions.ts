@@ -239,7 +239,6 @@ export class Transactions {
       latest.revises = hasMetExpiry || reportsKeys;
       if (reportsKeys) latest.unchecked = new Set();
       latest.created = created;
-      latest.isShared = isShared;
       return latest;
     };
     const { send } = parts;
@@ -252,7 +251,7 @@ export class Transactions {
     if (units.some((unit) => unit.isAtomic && (units.length === 1 || maybeSlow(unit)))) this.#paceBulkCommits(parts);
     parts.onRead = (bytes) => snapshot.onRead(bytes);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
-      this.#attempt(units, keys, attempt, snapshot, startRun, parts.deadlineMs);
+      this.#attempt(units, keys, attempt, snapshot, startRun, { deadlineMs: parts.deadlineMs, isShared });
     let [conflicts, readConflicts] = [0, 0];
     const onConflict = ({ failure }: Attempt): undefined => {
       if (!isShared) this.#contended.add(keys);
@@ -283,7 +282,7 @@ export class Transactions {
     attempt: Attempt,
     snapshot: Snapshot,
     startRun: () => Run,
-    deadlineMs: number,
+    { deadlineMs, isShared }: { readonly deadlineMs: number; readonly isShared: boolean },
   ): Promise<Outcome[]> {
     let units = all;
     for (const unit of units) unit.scripts = null;
@@ -293,14 +292,18 @@ export class Transactions {
       isStarved = false;
       if (units.length === 0) return [];
       if (snapshot.bytes >= PACED_BYTES_MIN || units.some(maybeSlow))
-        for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
+        for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) {
+          // A short command must not pause for the script or the large value of another connection.
+          if (isShared && !units.every(maybeSlow)) throw PROLONGED;
+          await pause;
+        }
       const run = startRun();
       try {
         const finish = (): Promise<void> | void =>
           run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);
         await this.#pacer.charge(() => {
           run.execute(units);
-          if (run.isShared && (run.isDiscarded || run.isSuspended)) throw PROLONGED;
+          if (isShared && (run.isDiscarded || run.isSuspended)) throw PROLONGED;
           const isLarge = run.isSuspended || run.used.size + run.changes.size >= YIELD_KEYS_MIN;
           return isLarge ? this.#runSlices(run, units, deadlineMs).then(() => this.#pacer.charge(finish)) : finish();
         });

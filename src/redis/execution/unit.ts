@@ -41,8 +41,8 @@ export class Unit {
    */
   observed: Map<string, Watched | null> | null = null;
   fence: Fence | null = null;
-  /** Runs a unit that is no data command, or a burst. */
-  task: (() => Promise<Outcome>) | null = null;
+  /** Replaces `calls` in a unit that is no data command. */
+  task: (() => Promise<Reply>) | null = null;
   /** True if the unit must not be part of a batch. */
   isAlone = false;
   /** True if the unit has failed to run ahead of its turn, so that it must not be part of a wave again (X27). */
@@ -121,7 +121,7 @@ export function taskUnit(
   onEnded: (outcome: Outcome) => void,
 ): Unit {
   const unit = new Unit(slot, effect, [], [], onEnded);
-  unit.task = async () => [await task()];
+  unit.task = task;
   unit.isAlone = true;
   return unit;
 }

@@ -113,3 +113,17 @@ scenario('a long pipeline that arrives in arbitrary chunks takes effect in order
     );
   }
 });
+
+scenario('the replies that a burst has built count as memory until its commit', {}, async (t, c) => {
+  await c.client.put(`${PREFIX}large`, 'x'.repeat(60_000));
+  const { gateway, redis } = await connected(c);
+  const countedBytes = (): number => gateway.gateway.connections.values().next().value?.countedBytes ?? 0;
+  const heal = gateway.cutOff();
+  const replies = pipelined(redis, 'SET a new', 'GET large', 'GET large');
+  await c.sleep(50);
+  t.true(countedBytes() > 120_000, `${countedBytes()}`);
+  heal();
+  t.is((await replies).length, 3);
+  await c.sleep(50);
+  t.is(countedBytes(), 0);
+});

@@ -1,5 +1,6 @@
 /** X4: the batches that connections share without a common key, on a simulated cluster. */
 import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
+import { Pacer } from '../../../src/redis/execution/pacer.ts';
 import type { RespClient } from '../../../tools/resp-client.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
@@ -57,6 +58,21 @@ scenario('a script with undeclared keys leaves the batch, and every script takes
   const undeclared = ['EVAL', "return redis.call('incr', 'other')", '0'];
   t.deepEqual(await call(['EVAL', INCREMENT, '1', 'a'], undeclared), [1, 1]);
   t.deepEqual(await call(['GET', 'a'], ['GET', 'other']), ['1', '1']);
+});
+
+scenario('a short edit does not pause with the large collection of another connection', {}, async (t, c) => {
+  const { call, send } = await poolOf(c, 2);
+  await call(['HSET', 'large', 'f', 'x'.repeat(40_000)]);
+  const { pause } = Pacer.prototype;
+  const paused = Promise.withResolvers<void>();
+  t.teardown(() => Object.assign(Pacer.prototype, { pause }));
+  Pacer.prototype.pause = () => paused.promise;
+  const [large, small] = send(['HSET', 'large', 'g', 'v'], ['SADD', 'small', 'm']);
+  t.is(await small, 1);
+  t.true(await c.waits(large as Promise<unknown>));
+  Object.assign(Pacer.prototype, { pause });
+  paused.resolve();
+  t.is(await large, 1);
 });
 
 scenario('no increment is lost or repeated while three gateways contend for one key', {}, async (t, c) => {
