@@ -47,7 +47,7 @@ export function dispatch(connection: Connection, args: Args): Promise<void> | vo
   return command.isBarrier && connection.scheduler.size > 0 ? connection.idle().then(serve) : serve();
 }
 
-/** Returns true if a data command would start as such, whatever its kind, and `checkState` would reject none. */
+/** Returns true if `checkState` accepts every data command, and the connection has no MULTI, WATCH or subscription. */
 export function hasOrdinaryState(connection: Connection): boolean {
   const { isLoggedIn, user, block, watched, subscriptionCount, hasInvalidDatabase, hasStrayFence } = connection;
   if (!isLoggedIn || !user.isValid || hasInvalidDatabase || hasStrayFence) return false;

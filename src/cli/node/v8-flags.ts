@@ -38,7 +38,7 @@ const LOADING_FLAGS: Readonly<Record<string, number>> = { '--heap-growing-percen
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
 
-/** The garbage that a node with a small heap may accumulate, at most and as a share of `--max-memory`. */
+/** A small heap may accumulate about this much garbage, or this share of `--max-memory` if that is less. */
 const GARBAGE_BYTES_MAX = 96 * 1024 * 1024;
 const GARBAGE_SHARE = 1 / 16;
 const GROWTH_PERCENT = { min: 100, max: 400 } as const;

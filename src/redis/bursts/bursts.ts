@@ -14,7 +14,10 @@ import { slotOf } from '../requests.ts';
 import { type Burst, repliesOfRead, takeBurst } from './burst.ts';
 import { PlainCommands } from './plain-commands.ts';
 
-/** After consecutive failures, a connection takes the usual path for up to this many times the commands of the last. */
+/**
+ * After a burst of N commands fails, the next N × backoff commands take the usual path. The backoff grows with each
+ * failure, up to this limit.
+ */
 const BACKOFF_MAX = 256;
 
 const commands = new PlainCommands();
@@ -32,7 +35,7 @@ export interface BurstHost {
 export class Bursts {
   /** True while a request is in flight. Meanwhile, the connection starts no other command. */
   isRunning = false;
-  /** The number of values that it can return. */
+  /** The number of values that the request in flight can return. */
   readCount = 0;
   readonly #connection: Connection;
   readonly #host: BurstHost;

@@ -28,10 +28,12 @@ export class ReplyWriter {
     return true;
   }
 
+  /** Like `tryAddValue`, for the value in a slot of the key table. A negative slot means that the key is absent. */
   tryAddSlot(keys: ReplicaKeys, slot: number, protocol: Protocol): boolean {
-    if (slot < 0) this.addText(encodeReply(null, protocol));
-    else if (keys.valueLength(slot) === 0) return this.tryAddValue(this.#bytes, 0, 0);
-    return slot < 0 || this.tryAddValue(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueLength(slot));
+    if (slot >= 0 && keys.valueLength(slot) > 0)
+      return this.tryAddValue(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueLength(slot));
+    this.addText(encodeReply(slot < 0 ? null : '', protocol));
+    return true;
   }
 
   take(): string {

@@ -9,7 +9,10 @@ export const PROLONGED: KeyvalError = new KeyvalError('KV_TOO_LARGE', 'a unit pr
 
 const MARK_MS = 1000;
 const MARKS_MAX = 1024;
-/** The number of conflicts among which a key must occur twice, because a shared batch often conflicts by chance. */
+/**
+ * How many recent conflicts a node remembers. A shared batch has many keys and often conflicts by chance, so a key
+ * counts as contended only if it has also caused one of those conflicts.
+ */
 const RECENT_CONFLICTS = 8;
 
 /** A bounded set of keys or slots, each of which remains in it for a second. */
