@@ -22,6 +22,7 @@ import { allMembers } from './electorate.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemOfLeaseBounds, readLeaseBounds } from './lease-bounds.ts';
 import { itemOfPolicies, readPolicies } from './policy-changes.ts';
+import { itemsOfPurge, PURGES_MAX, readPurge } from './purges.ts';
 import {
   ADDRESS,
   CLUSTER_TEXT,
@@ -71,8 +72,8 @@ const LIST_MAX: number = SLOT_MAX;
 
 /**
  * Format 9 has the fields of format 5, and then any policies. Its number makes the releases that cannot join such a
- * cluster reject the map. Format 10 adds a flag before the optional settings, the erasure before the policies, and any
- * earlier histories after them.
+ * cluster reject the map. Format 10 adds a flag before the optional settings, the erasure and the purges before the
+ * policies, and any earlier histories after them.
  */
 function formatOf({ clusterVersion }: MapSettings): number {
   return Math.min(clusterVersion, clusterVersion < GUARDED_UPGRADE_VERSION ? OPTIONAL_SETTINGS_VERSION : FORMAT);
@@ -86,8 +87,9 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   if (format < HEALING_VERSION) return bytesOfJson(items);
   const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
   const leases = format < LEASE_BOUNDS_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
-  const { erasure } = clusterMap;
-  const erased = format < ERASURE_VERSION ? [] : [erasure?.version ?? 0, erasure?.tokens ?? []];
+  const { erasure, purges = [] } = clusterMap;
+  const erased =
+    format < ERASURE_VERSION ? [] : [erasure?.version ?? 0, erasure?.tokens ?? [], purges.map(itemsOfPurge)];
   const policies = [clusterMap.policies, clusterMap.earlierHistories].flatMap((list) =>
     list ? [itemOfPolicies(list)] : [],
   );
@@ -118,6 +120,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     format < ERASURE_VERSION
       ? null
       : { version: fields.integer(version), tokens: fields.integers(Number.MAX_SAFE_INTEGER, ERASURE_TOKENS_MAX) };
+  const purges = format < ERASURE_VERSION ? [] : fields.records(PURGES_MAX, readPurge);
   const policies = format < POLICIES_VERSION || fields.isAtEnd ? null : readPolicies(fields, format);
   const earlierHistories = format < POLICY_OVERRIDES_VERSION || fields.isAtEnd ? [] : readPolicies(fields, format);
   if (!fields.isComplete || settings === null || !earlierHistories.every(isRecording)) return null;
@@ -133,6 +136,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     ...(store && { store }),
     ...(leases && { leases }),
     ...(erasure !== null && erasure.version > 0 && { erasure }),
+    ...(purges.length > 0 && { purges }),
     ...(policies && { policies }),
     ...(earlierHistories.length > 0 && { earlierHistories }),
   };

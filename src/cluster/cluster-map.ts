@@ -10,6 +10,7 @@ import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { StoreMerge } from '../base/merge-delay.ts';
 import type { HistoryRules, Policy } from '../base/policies.ts';
 import type { MapStore } from './map-store.ts';
+import type { MapPurge } from './purges.ts';
 
 /**
  * A 48-bit node ID, stored in the state directory. A node without a state directory generates a new ID at every start.
@@ -257,6 +258,8 @@ export interface ClusterMap {
    * the clients of recent requests recognize theirs (S41). Since cluster version 10.
    */
   readonly erasure?: { readonly version: number; readonly tokens: readonly number[] };
+  /** The purges of histories, sorted by name. None covers another (Q16). Since cluster version 10. */
+  readonly purges?: readonly MapPurge[];
   /** The IDs of the nodes that operators removed most recently, oldest first. These nodes cannot rejoin (H12). */
   readonly removed: readonly NodeId[];
 }

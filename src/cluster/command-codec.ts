@@ -15,6 +15,7 @@ import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemsOfLeaseBoundsCommand, readLeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
 import { itemsOfPolicyChange, readPolicyCommand } from './policy-changes.ts';
+import { itemsOfPurge, readPurge } from './purges.ts';
 import {
   ADDRESS,
   EPOCH_MAX,
@@ -68,6 +69,8 @@ function itemsOf(command: Command): readonly unknown[] {
       return [command.kind, command.epoch];
     case 'erase':
       return [command.kind, command.token];
+    case 'purge':
+      return [command.kind, ...itemsOfPurge(command), command.nowMs];
     case 'admit':
       return [command.kind, command.slot, command.incarnation];
     case 'drain':
@@ -149,6 +152,8 @@ function readCommand(fields: JsonFields): Command | null {
       return { kind, epoch: fields.integer(EPOCH_MAX) };
     case 'erase':
       return { kind, token: fields.integer() };
+    case 'purge':
+      return { kind, ...readPurge(fields), nowMs: fields.integer(UNIX_MS_MAX) };
     case 'admit':
       return { kind, ...readMember(fields) };
     case 'drain':

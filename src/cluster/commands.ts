@@ -10,6 +10,7 @@ import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
 import { type PolicyCommand, versionOfPolicyChange } from './policy-changes.ts';
+import type { PurgeCommand } from './purges.ts';
 import {
   COMMAND_BATCHES_VERSION,
   DEFAULT_STORE_VERSION,
@@ -242,6 +243,7 @@ export type Command =
   | PlaceCommand
   | RaiseEpochsCommand
   | EraseCommand
+  | PurgeCommand
   | LeaseBoundsCommand
   | UpgradeCommand
   | SettingsCommand
@@ -265,6 +267,7 @@ export function versionNeededBy(command: Command): number {
     case 'admit':
       return STANDBY_VERSION;
     case 'erase':
+    case 'purge':
       return ERASURE_VERSION;
     case 'raise-epochs':
       return RAISED_EPOCHS_VERSION;

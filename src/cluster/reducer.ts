@@ -18,6 +18,7 @@ import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, place } from './partition-changes.ts';
 import { changePolicy } from './policy-changes.ts';
+import { withPurge } from './purges.ts';
 import { ERASURE_TOKENS_MAX } from './record-fields.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
@@ -64,6 +65,8 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
       return raiseEpochs(clusterMap, command);
     case 'erase':
       return { clusterMap: withErasure(clusterMap, command.token), refused: null };
+    case 'purge':
+      return { clusterMap: withPurge(clusterMap, command), refused: null };
     case 'lease-bounds':
       return changeLeaseBounds(clusterMap, command);
     case 'place':

@@ -60,7 +60,7 @@ export const GUARDED_UPGRADE_VERSION = 9;
 /** Adds the policies of key prefixes to the cluster map (Q1), and the log entry for their histories (Q9). */
 export const POLICIES_VERSION = 9;
 
-/** Adds the request to erase deleted values from the nodes' files (S41). */
+/** Adds the request to erase deleted values from the nodes' files (S41), and the marks of purges (Q16). */
 export const ERASURE_VERSION = 10;
 /** A new cluster needs two replicas for a write as soon as it has two data members (R8). */
 export const TWO_REPLICAS_VERSION = 10;

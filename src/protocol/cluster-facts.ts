@@ -9,6 +9,7 @@
  * `keyval cluster recover` sends `reform`.
  */
 import type { EncodedPolicyChange, HistoryRules, Policy } from '../base/policies.ts';
+import type { Purge } from '../base/purges.ts';
 import type { VersionHold } from '../base/version-hold.ts';
 
 export type { VersionHold };
@@ -32,8 +33,10 @@ export type ClusterRequest =
   | { readonly command: 'transfer'; readonly partition: number; readonly to?: string }
   /** Changes cluster-wide settings. The client repeats the request until the reply reports `isDone`. */
   | ({ readonly command: 'settings' } & SettingsChange)
-  /** Lists the policies that the user may see. */
-  | { readonly command: 'policies' }
+  /** Lists the policies that the user may see, and the purges that overlap the name `purgesOf` if it may read that. */
+  | { readonly command: 'policies'; readonly purgesOf?: string }
+  /** Records a purge before its deletes. The client repeats the request until the reply reports `isDone`. */
+  | ({ readonly command: 'purge' } & Purge)
   /**
    * Changes the policy of a prefix. The client repeats the request until the reply reports `isDone`. With `isTrial`, the
    * node only validates the change and reports whether it has applied it. The node decides `isExempt` if it is absent.
@@ -78,6 +81,8 @@ export interface PoliciesAnswer {
   readonly policies: readonly Policy[];
   /** The weakest rules under which the keys of a history were recorded before its last change, if there are any. */
   readonly earlierHistories?: readonly HistoryRules[];
+  /** The purges that the request has selected with `purgesOf`. */
+  readonly purges?: readonly Purge[];
   /** Present if the node has no commander, so that its cluster map may be outdated. */
   readonly stale?: true;
 }

@@ -34,7 +34,7 @@ export const history: Command = {
   summary: 'list or purge the previous values of a key',
   details: [
     'Prints one line per version, newest first: its revision, the time at which it was replaced, and its value, separated by tabs and escaped as by keyval scan. Revision 0 means that the key was absent or had a TTL. The exit code is 3 if the key has no versions and no policy gives it a history.',
-    '--purge permanently deletes the previous values, and leaves the current ones, which the next write or delete saves. It also works on a full node, at a quota, and after history=off.',
+    '--purge permanently deletes the previous values, and leaves the current ones, which the next write or delete saves. It also works on a full node, at a quota, and after history=off. keyval rollback --at then skips these keys for the times that the deleted values covered.',
     'The nodes then erase the values from their SQLite files. The command waits for that, and names the files that it leaves. It exits with 5 if a node is down, or makes no progress for 15s or --timeout. Such a node erases the values when it can.',
   ].join('\n\n'),
   options: {

@@ -52,7 +52,7 @@ export const rollback: Command = {
   summary: 'restore previous values of a key or a prefix from their history',
   details: [
     'A rollback is an ordinary put or delete, so watches see it and you can undo it. --to prints the new revision. Its exit code is 3 if the history does not have the revision, and 4 if --if-revision does not match.',
-    '--at restores the values of that time, and deletes the keys that were absent then. It is not atomic. It skips and reports each key whose history does not reach back that far, that had a TTL, that changes meanwhile, or whose value it would destroy for good. The exit code is then 4.',
+    '--at restores the values of that time, and deletes the keys that were absent then. It is not atomic. It skips and reports each key whose history does not reach back that far or was purged since, that had a TTL, that changes meanwhile, or whose value it would destroy for good. The exit code is then 4.',
   ].join('\n\n'),
   options: {
     ...keyOptions,
@@ -78,7 +78,7 @@ export const rollback: Command = {
     if (revision !== undefined) return restoreRevision(selection, revision, values, format);
     const atMs = parseAt(at as string);
     await withClient(values, async (client) =>
-      restoreTime(client, selection, await planOf(client, selection, atMs, values), format),
+      restoreTime(client, await planOf(client, selection, atMs, values), format),
     );
   },
 };
@@ -127,20 +127,17 @@ async function planOf(client: BytesClient, selection: Selection, atMs: number, v
     );
   const isDryRun = values.flag('dry-run');
   const ephemeralKeys = isDryRun ? (await findEphemeralKeys(client, selection.name)).names : new Set<string>();
-  return { atMs, policies, isDryRun, overwritesExpiring: values.flag('force'), ephemeralKeys };
+  return { selection, atMs, policies, isDryRun, overwritesExpiring: values.flag('force'), ephemeralKeys };
 }
 
-async function restoreTime(
-  client: BytesClient,
-  selection: Selection,
-  plan: RollbackPlan,
-  format: Format,
-): Promise<void> {
+async function restoreTime(client: BytesClient, plan: RollbackPlan, format: Format): Promise<void> {
+  const { selection } = plan;
+  const timed = new TimedRollback(client, plan);
   const [at, startedAt] = [exactTimeText(plan.atMs), exactTimeText(Date.now() - 1)];
   const counts = { restore: 0, delete: 0, skip: 0, unchanged: 0, unrecorded: 0, temporary: 0 };
   const temporaryKeys: string[] = [];
   async function* changes(): AsyncGenerator<Step> {
-    for await (const step of new TimedRollback(client, plan).run(listKeys(client, selection))) {
+    for await (const step of timed.run(listKeys(client, selection))) {
       counts[step.action] += 1;
       if (step.action === 'skip') note(`skipped '${oneLine(step.key)}': ${SKIP_REASONS[step.reason]}`);
       if (step.action === 'temporary' && temporaryKeys.length < NAMED_MAX) temporaryKeys.push(`'${oneLine(step.key)}'`);
@@ -175,6 +172,8 @@ async function restoreTime(
   const problems = plan.policies.flatMap((policy) =>
     policy.history === 'off' ? [] : (findGap(policy, plan.atMs) ?? []),
   );
+  for (const prefix of timed.purgedPrefixes())
+    problems.push(`a purge under '${oneLine(prefix)}' may have removed all versions of deleted keys`);
   if (skipped > 0) problems.unshift(`it skips ${counted(skipped, 'key')}`);
   if (problems.length > 0) throw new KeyvalError('KV_CONFLICT', `the rollback is incomplete: ${problems.join('; ')}`);
 }

@@ -1,5 +1,6 @@
 /** `keyval history --purge` deletes the previous values of the selected keys, and has the nodes erase them (S41). */
 import { counted } from '../../base/counted.ts';
+import { commonName, purgeNameOf } from '../../base/purges.ts';
 import { eraseDeletedValues, type NodeErasure } from '../../client/admin/erasure.ts';
 import { forEachInBatches, skipEphemeralKey } from '../../client/requests/delete-prefix.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -7,7 +8,7 @@ import type { BytesClient } from '../shared/connection.ts';
 import { type Format, oneLine, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
-import { listRecords } from './listed-keys.ts';
+import { type ListedRecord, listRecords } from './listed-keys.ts';
 import { noMatchText, type Selection, withState } from './selection.ts';
 
 /** How long a node may make no progress by default. A backup in `behind` mode stores a delete only after 5 s. */
@@ -39,10 +40,30 @@ export async function purge(client: BytesClient, selection: Selection, format: F
   if (failure !== null) throw failure;
 }
 
+/** Marks the selected records as purged in the cluster map (Q16). Returns a test that excludes those saved too late. */
+async function markRecords(client: BytesClient, selection: Selection): Promise<(record: ListedRecord) => boolean> {
+  let name: string | undefined;
+  let untilMs = -1;
+  for await (const { key, timeMs } of listRecords(client, selection)) {
+    const own = purgeNameOf(key);
+    name = commonName(name ?? own, own);
+    untilMs = Math.max(untilMs, timeMs);
+  }
+  try {
+    if (name !== undefined) await client.admin().recordPurge({ name, untilMs });
+  } catch (error) {
+    if (!isTooOld(error as KeyvalError)) throw withState(error, 'nothing was purged');
+  }
+  return ({ key, timeMs }) => timeMs <= untilMs && purgeNameOf(key).startsWith(name ?? '');
+}
+
 /** Returns the number of records that it has deleted, or would delete. */
 async function deleteRecords(client: BytesClient, selection: Selection, isDryRun: boolean): Promise<number> {
+  const isMarked = isDryRun ? () => true : await markRecords(client, selection);
   let purged = 0;
-  await forEachInBatches(listRecords(client, selection), async ({ name, key }) => {
+  await forEachInBatches(listRecords(client, selection), async (record) => {
+    if (!isMarked(record)) return;
+    const { name, key } = record;
     const onError = (error: KeyvalError): boolean => {
       // The node's message names the record, which would mean little to the user.
       if (error.code !== 'KV_FORBIDDEN') return skipEphemeralKey(error);
@@ -102,11 +123,15 @@ function unconfirmedOf(erasures: readonly NodeErasure[]): Outcome['unconfirmed']
   return erasures.flatMap(({ node, reason }) => (reason === null ? [] : [{ node, reason }]));
 }
 
+/** Returns whether the cluster, or a node of the previous release, does not know the request yet. */
+function isTooOld({ code }: KeyvalError): boolean {
+  return code === 'KV_VERSION' || code === 'KV_BAD_REQUEST';
+}
+
 function requestErrorOf(cause: KeyvalError): KeyvalError {
-  const isTooOld = cause.code === 'KV_VERSION' || cause.code === 'KV_BAD_REQUEST';
-  const advice = isTooOld
+  const advice = isTooOld(cause)
     ? 'erasing them requires cluster version 10, so complete the upgrade and repeat the command'
     : `${cause.message}; repeat the command to erase them`;
   const text = `the versions are deleted, but remain in the nodes' files: ${advice}`;
-  return new KeyvalError(isTooOld ? 'KV_VERSION' : cause.code, text, { cause });
+  return new KeyvalError(isTooOld(cause) ? 'KV_VERSION' : cause.code, text, { cause });
 }

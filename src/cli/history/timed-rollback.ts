@@ -1,7 +1,9 @@
 /** Implements `keyval rollback --at`, which gives each key the state in its first record after that time. */
+import { startsWith } from '../../base/bytes.ts';
 import { type Absence, absenceOf, recordPrefixOf } from '../../base/history-keys.ts';
 import { type HistoryRules, isRecording } from '../../base/policies.ts';
 import { PrefixMatcher } from '../../base/prefix-matcher.ts';
+import { type Purge, parsePurgeName, purgeNameOf } from '../../base/purges.ts';
 import { keyText } from '../../client/input/key-buffer.ts';
 import { haveSameValue } from '../../client/requests/history.ts';
 import { awaitAllWrites } from '../../client/requests/many-keys.ts';
@@ -12,7 +14,7 @@ import { quoted } from '../shared/key.ts';
 import { durationText } from '../shared/table.ts';
 import { exactTimeText } from '../shared/time.ts';
 import type { ListedKey, ListedRecord } from './listed-keys.ts';
-import type { HistoryPolicy, SelectedPolicy } from './selection.ts';
+import type { HistoryPolicy, SelectedPolicy, Selection } from './selection.ts';
 
 /** The number of keys with requests in flight. Each can hold two values that are not large. */
 const KEYS_PER_BATCH = 250;
@@ -20,6 +22,7 @@ const KEYS_PER_BATCH = 250;
 export const SKIP_REASONS = {
   truncated:
     'its history may no longer reach back to that time; look for the version with keyval history, and use --to',
+  purged: 'its history, or that of a prefix, was purged after that time; write the right value, or restore a backup',
   changed: 'it has changed during the rollback',
   ephemeral: 'it is now ephemeral',
   expiring: 'its value has a TTL and is therefore not in the history; --force overwrites it',
@@ -36,6 +39,7 @@ export type Step = { readonly key: Uint8Array } & (
 );
 
 export interface RollbackPlan {
+  readonly selection: Selection;
   readonly atMs: number;
   /** Sorted by prefix. */
   readonly policies: readonly SelectedPolicy[];
@@ -73,6 +77,10 @@ export class TimedRollback {
   readonly #prefixes: PrefixMatcher;
   /** Settles when the last key with a large value is done. Those run one at a time, to limit the memory. */
   #largeKeys: Promise<unknown> = Promise.resolve();
+  /** The purges that may have deleted records of the selected keys from after the time (Q16). */
+  #purges: readonly Purge[] = [];
+  /** The purge names of the keys that have been skipped for them. */
+  readonly #skippedNames = new Set<string>();
 
   constructor(client: BytesClient, plan: RollbackPlan) {
     this.#client = client;
@@ -83,9 +91,37 @@ export class TimedRollback {
   /** Rolls the keys back, and yields their steps in order. After a failure, it waits for the writes in flight. */
   async *run(keys: AsyncIterable<ListedKey>): AsyncGenerator<Step> {
     const batch: ListedKey[] = [];
-    const runBatch = (): Promise<Step[]> => awaitAllWrites(batch.splice(0).map((listed) => this.#rollBack(listed)));
+    const { selection, atMs } = this.#plan;
+    const purgesOf = purgeNameOf(selection.name, selection.isPrefix);
+    const runBatch = async (): Promise<Step[]> => {
+      // A purge marks before it deletes, so the marks that are read after a listing explain all that it has missed.
+      const { purges = [] } = await this.#client.admin().policiesAnswer({ purgesOf });
+      this.#purges = purges.filter(({ untilMs }) => untilMs > atMs);
+      return awaitAllWrites(batch.splice(0).map((listed) => this.#rollBack(listed)));
+    };
     for await (const listed of keys) if (batch.push(listed) === KEYS_PER_BATCH) yield* await runBatch();
     yield* await runBatch();
+    // No listing has a purged key that is deleted and has no records.
+    for (const name of this.#purgedNames()) {
+      const { bytes: key, isPrefix } = parsePurgeName(name);
+      if (!isPrefix && !this.#skippedNames.has(name)) yield this.#rollBack({ key, current: null, records: [] });
+    }
+  }
+
+  /** After `run`, returns the purged prefixes with a history, under which deleted keys may have left no trace. */
+  purgedPrefixes(): Uint8Array[] {
+    const { policies } = this.#plan;
+    const hasHistory = (bytes: Uint8Array): boolean =>
+      isRecording(policies[this.#prefixes.match(bytes, 0, bytes.length)]) ||
+      policies.some((policy) => isRecording(policy) && startsWith(Buffer.from(policy.prefix), bytes));
+    const names = this.#purgedNames().map(parsePurgeName);
+    return names.flatMap(({ bytes, isPrefix }) => (isPrefix && hasHistory(bytes) ? [bytes] : []));
+  }
+
+  /** Returns the names of the purges, narrowed to the selection. */
+  #purgedNames(): string[] {
+    const own = purgeNameOf(this.#plan.selection.name, this.#plan.selection.isPrefix);
+    return [...new Set(this.#purges.map(({ name }) => (name.length > own.length ? name : own)))];
   }
 
   async #rollBack(listed: ListedKey): Promise<Step> {
@@ -94,6 +130,11 @@ export class TimedRollback {
     const policy = policies[this.#prefixes.match(key, 0, key.length)];
     if (!isRecording(policy) || (records.length === 0 && recordPrefixOf(key) === null))
       return { key, action: current === null ? 'unchanged' : 'unrecorded' };
+    const purgeName = purgeNameOf(key);
+    if (this.#purges.some(({ name }) => purgeName.startsWith(name))) {
+      this.#skippedNames.add(purgeName);
+      return { key, action: 'skip', reason: 'purged' };
+    }
     if (findGap(policy, atMs) !== null) return { key, action: 'skip', reason: 'truncated' };
     const isEphemeral = ephemeralKeys.size > 0 && ephemeralKeys.has(keyText(key));
     const isExpiring = current !== null && current.ttlMs !== null;

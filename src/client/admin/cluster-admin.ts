@@ -3,6 +3,7 @@
 import { pushAll } from '../../base/arrays.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { findPolicyError, type Policy, type PolicyChange } from '../../base/policies.ts';
+import type { Purge } from '../../base/purges.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -365,9 +366,14 @@ export class ClusterAdmin {
     return (await this.policiesAnswer()).policies;
   }
 
-  /** @internal Returns all that the cluster map says about the policies. */
-  async policiesAnswer(): Promise<PoliciesAnswer> {
-    return (await this.#requestMap<PoliciesAnswer>({ command: 'policies' })).answer;
+  /** @internal Returns all that the cluster map says about the policies, and the purges that overlap a name. */
+  async policiesAnswer(selection: { readonly purgesOf?: string } = {}): Promise<PoliciesAnswer> {
+    return (await this.#requestMap<PoliciesAnswer>({ command: 'policies', ...selection })).answer;
+  }
+
+  /** @internal Resolves when the cluster map has the mark of a purge, or needs none (Q16). */
+  async recordPurge(purge: Purge): Promise<void> {
+    await this.#proposeAndWait({ command: 'purge', ...purge }, 'the mark of the purge was');
   }
 
   /**

@@ -9,6 +9,7 @@ import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { isMergeDelay } from '../../base/merge-delay.ts';
 import { EVICTION_CHANGES, storesExemption } from '../../base/policies.ts';
 import type { Clock } from '../../base/ports.ts';
+import { type Purge, parsePurgeName } from '../../base/purges.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER, SLOW_NODE_POLICIES } from '../../cluster/cluster-map.ts';
@@ -16,6 +17,7 @@ import type { Command, DrainCommand, DropCommand, RaiseEpochsCommand } from '../
 import { versionNeededBy } from '../../cluster/commands.ts';
 import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.ts';
 import { isTooOld } from '../../cluster/old-versions.ts';
+import { PURGE_NAME_DIGITS_MAX } from '../../cluster/purges.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
@@ -36,7 +38,7 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
-import { ALL_KEYS, type User } from '../access/user.ts';
+import { ALL_KEYS, forbiddenText, type User } from '../access/user.ts';
 import type { AuditTrail } from '../audit/audit-trail.ts';
 import { auditAnnouncement, auditClusterRequest } from '../audit/cluster-actions.ts';
 import { RESTART_LOST_COMMAND } from '../connection/rejections.ts';
@@ -52,7 +54,7 @@ import {
   partitionFacts,
   slotAt,
 } from './cluster-facts.ts';
-import { authorize, visiblePolicies } from './command-rights.ts';
+import { authorize, visiblePolicies, visiblePurges, writableScopeOf } from './command-rights.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
 import { type RedisQueryHandler, replyToRedisQuery } from './redis-queries.ts';
 import type { TopRequests } from './top-requests.ts';
@@ -103,6 +105,8 @@ const REPLY_UNITS = 128;
  * clock, fencing tokens could repeat after a disk is restored (L2).
  */
 const LEAD_SECONDS_MAX = 86_400;
+/** A purge's time is limited to one or two of these steps ahead of the clock, so that a repeated request gets the same. */
+const PURGE_LEAD_MS = 60_000;
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
@@ -143,6 +147,7 @@ const natural = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const positive = v.pipe(natural, v.minValue(1));
 const optionalText = v.exactOptional(v.string());
 const optionalFlag = v.exactOptional(v.boolean());
+const purgeName = v.pipe(v.string(), v.regex(/^(?:[0-9a-f]{2})*$/));
 
 /** Unknown fields are dropped, because a newer client may send them. */
 const requestSchema = v.variant('command', [
@@ -168,7 +173,8 @@ const requestSchema = v.variant('command', [
     storeMergeMs: v.exactOptional(v.union([v.literal('size'), natural])),
     slowNodes: v.exactOptional(v.picklist(SLOW_NODE_POLICIES)),
   }),
-  v.object({ command: v.literal('policies') }),
+  v.object({ command: v.literal('policies'), purgesOf: v.exactOptional(purgeName) }),
+  v.object({ command: v.literal('purge'), name: purgeName, untilMs: natural }),
   v.object({
     command: v.literal('policy'),
     prefix: v.string(),
@@ -248,13 +254,14 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest,
     case 'settings':
       return settings(host, request);
     case 'policies': {
-      const { version, policies = [], earlierHistories } = mapOf(host);
+      const { version, policies = [], earlierHistories, purges = [] } = mapOf(host);
       const earlier = earlierHistories && { earlierHistories: visiblePolicies(user, earlierHistories) };
       const isStale = host.controlStatus().leader === '';
       return {
         bookVersion: version,
         policies: visiblePolicies(user, policies),
         ...earlier,
+        ...(request.purgesOf !== undefined && { purges: visiblePurges(user, purges, request.purgesOf) }),
         ...(isStale && { stale: true }),
       };
     }
@@ -274,6 +281,8 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest,
     }
     case 'erase':
       return erase(host, request.token, user);
+    case 'purge':
+      return recordPurge(host, request, user);
     case 'reform':
       return recover(host, request.isTrial);
   }
@@ -394,9 +403,28 @@ function erase(host: ClusterHost, token: number | undefined, user: User | null |
   const recorded = mapOf(host).erasure;
   const status = { ...erasure.status, ...(host.controlStatus().leader === '' && { obstacle: 'it has no commander' }) };
   if (token === undefined || recorded?.tokens.includes(token)) return { ...status, requested: recorded?.version ?? 0 };
-  const isAdmitted = !user || user.may('admin', ALL_KEYS) || erasure.admitProposal();
+  const isAdmitted = !user || user.may('admin', ALL_KEYS) || erasure.admitProposal('erase');
   proposeIfNeeded(host, { kind: 'erase', token }, !isAdmitted);
   return status;
+}
+
+function recordPurge(host: ClusterHost, { name, untilMs }: Purge, user: User | null | undefined): SettingsAnswer {
+  const nowMs = Math.floor(host.context.ports.clock.unixMs());
+  const scope = writableScopeOf(user, name);
+  const command: Command = {
+    kind: 'purge',
+    name: name.slice(0, PURGE_NAME_DIGITS_MAX),
+    scope: (scope ?? name).slice(0, PURGE_NAME_DIGITS_MAX),
+    untilMs: Math.min(untilMs, (Math.ceil(nowMs / PURGE_LEAD_MS) + 1) * PURGE_LEAD_MS),
+    nowMs,
+  };
+  // The trial comes first, because a purge needs no mark, and no permission for one, after KV_VERSION.
+  const reply = proposeIfNeeded(host, command, true);
+  if (user && scope === null)
+    throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'write', parsePurgeName(name).bytes));
+  if (!reply.isDone && (!user || user.may('admin', ALL_KEYS) || host.erasure?.admitProposal('purge')))
+    host.propose(command);
+  return reply;
 }
 
 function handOverError(partition: number, why: string): KeyvalError {

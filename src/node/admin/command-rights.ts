@@ -3,6 +3,7 @@
  * the `admin` right on all keys.
  */
 import type { Policy } from '../../base/policies.ts';
+import type { Purge } from '../../base/purges.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClusterRequest } from '../../protocol/cluster-facts.ts';
 import type { LockRequest } from '../../protocol/lock-facts.ts';
@@ -31,6 +32,20 @@ export function visiblePolicies<T extends Policy>(user: User | null | undefined,
   );
 }
 
+/** Returns the purges that overlap the name `of`, or none unless the user may read all its keys. */
+export function visiblePurges(user: User | null | undefined, purges: readonly Purge[], of: string): Purge[] {
+  if (user && !user.may('read', Uint8Array.fromHex(of))) return [];
+  return purges.flatMap(({ name, untilMs }) => (name.startsWith(of) || of.startsWith(name) ? { name, untilMs } : []));
+}
+
+/** Returns the shortest start of a purge's name under which the user may write every key, or null if there is none. */
+export function writableScopeOf(user: User | null | undefined, name: string): string | null {
+  const bytes = Uint8Array.fromHex(name);
+  for (let end = 0; end <= bytes.length; end += 1)
+    if (!user || user.may('write', bytes, 0, end)) return name.slice(0, 2 * end);
+  return null;
+}
+
 function rejectionOf(user: User, request: ClusterRequest | LockRequest): string | null {
   const checkView = (key: Uint8Array): string | null =>
     user.maySeeLocks(key) ? null : forbiddenText(user, 'lock', key);
@@ -43,6 +58,7 @@ function rejectionOf(user: User, request: ClusterRequest | LockRequest): string 
     case 'policies':
       return null;
     case 'erase':
+    case 'purge': // The handler also checks the name.
       return user.mayAnywhere('write') ? null : `user '${user.name}' needs the permission 'write' for at least one key`;
     case 'locks':
       return checkView(keyBytesOf(request.prefix) ?? ALL_KEYS);

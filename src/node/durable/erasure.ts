@@ -14,8 +14,8 @@ import type { OwnStore } from './own-store.ts';
 /** After an erasure, a node rests for this many times its duration, so that requests cannot keep its disk busy. */
 const REST_FACTOR = 3;
 const RETRY_MS = 5000;
-/** The least time between two erasures that a node proposes for users without the `admin` permission. */
-const PROPOSAL_MS = 1000;
+/** The least time between two commands of a kind that a node proposes for users without the `admin` permission. */
+const PROPOSAL_MS = { erase: 1000, purge: 100 } as const;
 const BLOCKED = 'another program has a transaction open on its store, or its change log is being repaired';
 
 interface Request {
@@ -40,7 +40,7 @@ export class Erasure {
   #completed: Request | null = null;
   #files: readonly string[] = [];
   #restsUntilMs = 0;
-  #proposedAtMs: number = Number.NEGATIVE_INFINITY;
+  readonly #proposedAtMs = { erase: Number.NEGATIVE_INFINITY, purge: Number.NEGATIVE_INFINITY };
 
   constructor(context: NodeContext, ages: StaleReads) {
     this.#context = context;
@@ -54,10 +54,10 @@ export class Erasure {
   }
 
   /** Returns true if a restricted user's request may be proposed now, and counts it. */
-  admitProposal(): boolean {
+  admitProposal(kind: 'erase' | 'purge'): boolean {
     const { nowMs } = this.#context;
-    if (nowMs - this.#proposedAtMs < PROPOSAL_MS) return false;
-    this.#proposedAtMs = nowMs;
+    if (nowMs - this.#proposedAtMs[kind] < PROPOSAL_MS[kind]) return false;
+    this.#proposedAtMs[kind] = nowMs;
     return true;
   }
 

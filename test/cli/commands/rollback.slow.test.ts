@@ -246,9 +246,63 @@ test.serial('a restricted user lists, rolls back and purges only its own keys', 
     t.regex((await asShop(line)).stderr, /KV_FORBIDDEN/, line);
   t.regex(
     (await asShop('history --purge config/news/k')).stderr,
-    /needs the permission 'write' for 'config\/news\/k';/,
+    /lacks the permission 'write' for 'config\/news\/k';.*nothing was purged/,
   );
   t.deepEqual(await asShop('history --purge --prefix config/shop/'), ok('purged 7 versions\n'));
   t.deepEqual(Object.values(await contentOf(kv)), ['new', 'new', 'old']);
   t.deepEqual(await versionsOf(kv, 'config/news/k'), ['old', null]);
+  const afterPurge = await asShop(`rollback --prefix config/shop/ --at ${at}`);
+  t.is(afterPurge.code, 4);
+  t.regex(afterPurge.stderr, /skipped 'config\/shop\/k': .*purged/);
+  t.like(await run(`rollback --prefix config/ --at ${at}`), {
+    code: 4,
+    stdout: 'restored 2 keys and deleted 0 keys\n',
+  });
+});
+
+test.serial(
+  'a rollback to a time before a purge names the purged keys, even deleted ones, and restores the others',
+  async (t) => {
+    const { kv, run } = await nodeWithHistory(t);
+    const keys = ['config/gone', 'config/k', 'config/k2', 'config/rewritten'];
+    for (const key of keys) await kv.put(key, 'old');
+    const before = await markTime();
+    for (const key of keys) await kv.put(key, 'bad');
+    await kv.delete('config/gone');
+    for (const key of ['gone', 'k', 'rewritten', 'typo']) t.is((await run(`history --purge config/${key}`)).code, 0);
+    t.is((await run('history --purge config/k2 --dry-run')).code, 0);
+    const later = await markTime();
+    await kv.put('config/rewritten', 'worse');
+    const preview = await run(`rollback --prefix config/ --at ${before} --dry-run --output json`);
+    t.like(JSON.parse(preview.stdout), [
+      { key: 'config/k', reason: 'purged' },
+      { key: 'config/k2', action: 'restore' },
+      { key: 'config/rewritten', reason: 'purged' },
+      { key: 'config/gone', reason: 'purged' },
+    ]);
+    const { code, stderr } = await run(`rollback --prefix config/ --at ${before} --force`);
+    t.is(code, 4);
+    t.regex(stderr, /skipped 'config\/gone': .*purged.*\n.*it skips 3 keys\n$/);
+    t.deepEqual(Object.values(await contentOf(kv)), ['bad', 'old', 'worse']);
+    t.deepEqual(await run(`rollback --prefix config/ --at ${later}`), ok('restored 2 keys and deleted 0 keys\n'));
+    t.deepEqual(Object.values(await contentOf(kv)), ['bad', 'bad', 'bad']);
+  },
+);
+
+test.serial('a purged prefix of deleted keys makes a rollback incomplete, unless the prefix is exempt', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  for (const key of ['config/old/a', 'config/old/b']) await kv.put(key, 'v');
+  const at = await markTime();
+  await kv.deletePrefix('config/old/');
+  t.is((await run('history --purge --prefix config/')).code, 0);
+  const [ofPrefix, ofKey] = [
+    await run(`rollback --prefix config/ --at ${at}`),
+    await run(`rollback config/old/a --at ${at}`),
+  ];
+  t.deepEqual([ofPrefix.code, ofKey.code], [4, 4]);
+  t.regex(ofPrefix.stderr, /incomplete: a purge under 'config\/old\/'/);
+  t.regex(ofKey.stderr, /skipped 'config\/old\/a': .*purged/);
+  t.is((await run(`rollback --prefix config/other/ --at ${at}`)).code, 0);
+  await kv.admin().setPolicy('config/old/', { history: 'off' });
+  t.is((await run(`rollback --prefix config/ --at ${at}`)).code, 0);
 });

@@ -173,7 +173,7 @@ class Sequence {
   async #rollBack(atMs: number, overwritesExpiring: boolean): Promise<Map<string, string>> {
     const { kv } = this.#production;
     const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: this.#prefix }));
-    const plan = { atMs, policies: await policiesOf(kv, selection), isDryRun: false, overwritesExpiring };
+    const plan = { selection, atMs, policies: await policiesOf(kv, selection), isDryRun: false, overwritesExpiring };
     const steps = new TimedRollback(kv, { ...plan, ephemeralKeys: new Set() }).run(listKeys(kv, selection));
     const outcomes = new Map<string, string>();
     for await (const step of steps)

@@ -1,6 +1,7 @@
 /** Tests what a rollback to a time does if other clients write between its listing and its own writes, and after an upgrade. */
 import test from 'ava';
 import { recordPrefixOf } from '../../../src/base/history-keys.ts';
+import { purgeNameOf } from '../../../src/base/purges.ts';
 import { listKeys } from '../../../src/cli/history/listed-keys.ts';
 import { policiesOf, selectionOf } from '../../../src/cli/history/selection.ts';
 import { TimedRollback } from '../../../src/cli/history/timed-rollback.ts';
@@ -9,7 +10,7 @@ import { Values } from '../../../src/cli/shared/values.ts';
 import { CURRENT_BUILD, HELD_BUILD } from '../../../src/testing/cluster/builds.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { savedValues } from '../../node/policies/support.ts';
-import { scenario } from '../../node/support/stored-cluster.ts';
+import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 import { contentOf, markTime } from './support.ts';
 
 test('a rollback skips the keys whose value or history changes after it has listed them', async (t) => {
@@ -29,7 +30,14 @@ test('a rollback skips the keys whose value or history changes after it has list
     yield* listed;
   }
   const policies = await policiesOf(bytes, selection);
-  const plan = { atMs, policies, isDryRun: false, overwritesExpiring: false, ephemeralKeys: new Set<string>() };
+  const plan = {
+    selection,
+    atMs,
+    policies,
+    isDryRun: false,
+    overwritesExpiring: false,
+    ephemeralKeys: new Set<string>(),
+  };
   const steps = await Array.fromAsync(new TimedRollback(bytes, plan).run(overtaken()));
   t.deepEqual(
     steps.map((step) => (step.action === 'skip' ? step.reason : step.action)),
@@ -52,7 +60,14 @@ test('after the count is raised, a rollback to an earlier time skips only the ke
   for (const value of '123456') await kv.put('config/runaway', value);
   const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: 'config/' }));
   const policies = await policiesOf(bytes, selection);
-  const plan = { atMs, policies, isDryRun: false, overwritesExpiring: false, ephemeralKeys: new Set<string>() };
+  const plan = {
+    selection,
+    atMs,
+    policies,
+    isDryRun: false,
+    overwritesExpiring: false,
+    ephemeralKeys: new Set<string>(),
+  };
   const steps = await Array.fromAsync(new TimedRollback(bytes, plan).run(listKeys(bytes, selection)));
   t.like(steps, [{ action: 'restore' }, { action: 'restore' }, { reason: 'truncated' }]);
   t.deepEqual(Object.values(await contentOf(kv)), ['old', 'old', '4']);
@@ -69,7 +84,14 @@ test('after the count is lowered, a rollback skips a key whose version its own w
   await kv.admin().setPolicy('config/', { history: 1 });
   const selection = selectionOf('rollback', 'config/k', new Values({ _: [] }));
   const policies = await policiesOf(bytes, selection);
-  const plan = { atMs, policies, isDryRun: false, overwritesExpiring: false, ephemeralKeys: new Set<string>() };
+  const plan = {
+    selection,
+    atMs,
+    policies,
+    isDryRun: false,
+    overwritesExpiring: false,
+    ephemeralKeys: new Set<string>(),
+  };
   t.like(await Array.fromAsync(new TimedRollback(bytes, plan).run(listKeys(bytes, selection))), [
     { reason: 'truncated' },
   ]);
@@ -96,7 +118,7 @@ scenario(
     const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: 'c/' }));
     // The simulated time is unrelated to the clock by which the rollback lets a history expire.
     const policies = (await policiesOf(bytes, selection)).map((policy) => ({ ...policy, historyTtlMs: Infinity }));
-    const plan = { atMs: (c.map.policies?.[0]?.historySinceMs ?? 0) + 30_000, policies, isDryRun: false };
+    const plan = { selection, atMs: (c.map.policies?.[0]?.historySinceMs ?? 0) + 30_000, policies, isDryRun: false };
     const rollBack = (overwritesExpiring: boolean): Promise<string[]> =>
       Array.fromAsync(
         new TimedRollback(bytes, { ...plan, overwritesExpiring, ephemeralKeys: new Set() }).run(
@@ -106,5 +128,46 @@ scenario(
       );
     t.deepEqual(await rollBack(false), ['truncated', 'maybe-ttl', 'maybe-ttl']);
     t.deepEqual(await rollBack(true), ['truncated', 'delete', 'delete']);
+  },
+);
+
+scenario(
+  'Q16: a rollback skips a key that is purged while it runs, and still does after a failover and a restart of all nodes',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const kv = c.client;
+    for (const key of ['c/other', 'c/secret']) await kv.put(key, 'old');
+    await kv.admin().setPolicy('c/', { history: 5 });
+    await c.sleep(2000);
+    for (const key of ['c/other', 'c/secret']) await kv.put(key, 'bad');
+    const bytes = c.sim.addClient({ codec: 'buffer' }).client as unknown as BytesClient;
+    const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: 'c/' }));
+    // The simulated time is unrelated to the clock by which the rollback lets a history expire.
+    const policies = (await policiesOf(bytes, selection)).map((policy) => ({ ...policy, historyTtlMs: Infinity }));
+    const atMs = (c.map.policies?.[0]?.historySinceMs ?? 0) + 1000;
+    const plan = {
+      selection,
+      atMs,
+      policies,
+      isDryRun: true,
+      overwritesExpiring: false,
+      ephemeralKeys: new Set<string>(),
+    };
+    const preview = (keys = listKeys(bytes, selection)): Promise<string[]> =>
+      Array.fromAsync(new TimedRollback(bytes, plan).run(keys), (step) =>
+        step.action === 'skip' ? step.reason : step.action,
+      );
+    async function* afterPurge(): ReturnType<typeof listKeys> {
+      const key = Buffer.from('c/secret');
+      await kv.admin().recordPurge({ name: purgeNameOf(key), untilMs: atMs + 2000 });
+      await kv.deletePrefix(recordPrefixOf(key) as Uint8Array);
+      yield* listKeys(bytes, selection);
+    }
+    t.deepEqual(await preview(afterPurge()), ['restore', 'purged']);
+    c.kill([c.primary]);
+    await c.sleep(3000);
+    t.deepEqual(await preview(), ['restore', 'purged']);
+    await c.killAndStart();
+    t.deepEqual(await preview(), ['restore', 'purged']);
   },
 );

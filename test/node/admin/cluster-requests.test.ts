@@ -367,3 +367,28 @@ test('a trial of raise-epochs, which is not audited, proposes nothing', (t) => {
     t.is(proposals.length, isTrial ? 0 : 1);
   }
 });
+
+test('Q16: a restricted user marks and sees only purges of its own keys, at a limited rate and time', (t) => {
+  const hex = (text: string): string => Buffer.from(text).toString('hex');
+  const untilMs = Number.MAX_SAFE_INTEGER;
+  const policies = [{ prefix: 'c/', history: 1, historyTtlMs: 1000, historySinceMs: 0 }];
+  const purges = ['c/', 'c/a/k\0', 'c/b/k\0'].map((name, at) => ({ name: hex(name), scope: '', untilMs: at }));
+  const clusterMap = { ...three, policies, purges, settings: { ...three.settings, clusterVersion: PROTOCOL_VERSION } };
+  const proposals: unknown[] = [];
+  const host = hostOf(clusterMap, {
+    context: { ports: { clock: { unixMs: () => 1 } } },
+    erasure: new Erasure({ nowMs: 0 } as never, null as never),
+    propose: (one) => void proposals.push(one),
+  });
+  const user = new User('user', { read: ['c/a/'], write: ['c/a/'] });
+  const purge = (name: string) =>
+    handleClusterRequest(host, authorize(user, { command: 'purge', name: hex(name), untilMs }), user);
+  for (const name of ['c/', 'c/b/k\0', 'c/a\0']) t.throws(() => purge(name), { code: 'KV_FORBIDDEN' });
+  for (const name of [`c/a/${'x'.repeat(1000)}\0`, 'c/a/too-soon\0']) purge(name);
+  t.deepEqual(proposals, [
+    { kind: 'purge', name: hex(`c/a/${'x'.repeat(252)}`), scope: hex('c/a/'), untilMs: 120_000, nowMs: 1 },
+  ]);
+  const purgesOf = (name: string) => handleClusterRequest(host, { command: 'policies', purgesOf: hex(name) }, user);
+  t.like(purgesOf('c/a/'), { purges: { length: 2, 0: { name: hex('c/') }, 1: { name: hex('c/a/k\0') } } });
+  for (const name of ['c/', 'c/b/k\0']) t.like(purgesOf(name), { purges: { length: 0 } });
+});
