@@ -227,7 +227,13 @@ test.serial(
 test.serial('a restricted user lists, rolls back and purges only its own keys', async (t) => {
   const users = join(folderFor(t), 'users.json');
   const own = ['config/shop/'];
-  writeFileSync(users, usersText([{ name: 'shop', read: ['config/news/', ...own], write: own }]));
+  writeFileSync(
+    users,
+    usersText([
+      { name: 'shop', read: ['config/news/', ...own], write: own },
+      { name: 'all', read: [''], write: [''] },
+    ]),
+  );
   const { kv, run } = await nodeWithHistory(t, { users, secret: 'the secret of the history tests' });
   const asShop = (line: string) => run(line, { env: { KEYVAL_USER: 'shop', KEYVAL_PASSWORD: PASSWORD } });
   const keys = ['config/bank/k', 'config/news/k', 'config/shop/k'];
@@ -254,7 +260,8 @@ test.serial('a restricted user lists, rolls back and purges only its own keys', 
   const afterPurge = await asShop(`rollback --prefix config/shop/ --at ${at}`);
   t.is(afterPurge.code, 4);
   t.regex(afterPurge.stderr, /skipped 'config\/shop\/k': .*purged/);
-  t.like(await run(`rollback --prefix config/ --at ${at}`), {
+  const asAll = { env: { KEYVAL_USER: 'all', KEYVAL_PASSWORD: PASSWORD } };
+  t.like(await run(`rollback --prefix config/ --at ${at}`, asAll), {
     code: 4,
     stdout: 'restored 2 keys and deleted 0 keys\n',
   });
