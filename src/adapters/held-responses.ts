@@ -33,13 +33,14 @@ export function holdResponse(response: ServerResponse | undefined): () => void {
 function interceptEnd(response: ServerResponse): Hold {
   const hold: Hold = { count: 0, endings: [] };
   const { end } = response;
-  response.end = (...args: unknown[]): ServerResponse => {
+  const heldEnd = (...args: unknown[]): ServerResponse => {
     if (hold.count === 0) return Reflect.apply(end, response, args);
     // Later handlers must see that the request has its response.
     if (!response.headersSent) response.writeHead(response.statusCode);
     hold.endings.push(() => Reflect.apply(end, response, args));
     return response;
   };
+  response.end = heldEnd;
   holds.set(response, hold);
   return hold;
 }

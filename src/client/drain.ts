@@ -355,8 +355,9 @@ export class Drain {
       if (rounds > ROUNDS_MAX) this.advance('ended');
       // A caller sends its next request in the event-loop turn in which the previous one has ended.
       const finish = (resolve: (isDone: true) => void): void => {
-        this.#wake = (): void => ports.timers.atTurnEnd(() => resolve(true));
-        void Promise.all(work).then(this.#wake);
+        const wake = (): void => ports.timers.atTurnEnd(() => resolve(true));
+        this.#wake = wake;
+        void Promise.all(work).then(wake);
       };
       if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.advance('ended');
     }
@@ -473,10 +474,12 @@ function replyTo(request: Operation, onSuccess: () => void): Promise<void> {
 function endOfRequest(request: Operation, onSuccess: () => void): Promise<void> {
   const { resolve, reject } = request;
   return new Promise((end) => {
-    request.resolve = (result) => {
+    const onResolved: typeof resolve = (result) => {
       onSuccess();
       end(resolve(result));
     };
-    request.reject = (error) => end(reject(error));
+    const onRejected: typeof reject = (error) => end(reject(error));
+    request.resolve = onResolved;
+    request.reject = onRejected;
   });
 }

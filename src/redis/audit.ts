@@ -19,7 +19,7 @@ export function auditUnit(connection: Connection, unit: Unit): void {
   const { audit } = connection.gateway.node.context;
   const actor = actorOf(connection);
   const { onEnded, calls } = unit;
-  unit.onEnded = (outcome): void => {
+  const recordAndEnd: typeof onEnded = (outcome) => {
     // A waiting BLPOP polls its lists.
     const isEmptyPop =
       calls.length === 1 && calls[0]?.command.name === 'blpop' && Array.isArray(outcome) && outcome[0] === NULL_ARRAY;
@@ -29,6 +29,7 @@ export function auditUnit(connection: Connection, unit: Unit): void {
     }
     onEnded(outcome);
   };
+  unit.onEnded = recordAndEnd;
 }
 
 /** Discards the writes of a script's previous run. */

@@ -93,7 +93,7 @@ export class RedisGateway {
     this.listings = new Listings(node.context.ports, clients, this.keys);
     this.listWaits = new ListWaits(node.context, clients);
     node.connections.listing.addSource({ connections: this.#connections, describe: (one) => one.describe() });
-    node.onRedisQuery = (query) => this.#onQuery(query);
+    node.onRedisQuery = this.#onQuery.bind(this);
   }
 
   /** Serves a query from the gateway of another node. */

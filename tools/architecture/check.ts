@@ -1,5 +1,5 @@
 /** Lists the architecture rules that the source tree must satisfy, each keyed by a one-line description. */
-import { headerCommentRule, oldVersionRule, spreadRule } from './form-rules.ts';
+import { functionAssignmentRule, headerCommentRule, oldVersionRule, spreadRule } from './form-rules.ts';
 import {
   clientEntryRule,
   cycleRule,
@@ -30,6 +30,7 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ['only protocol/ parses or edits the text of an error', messageRule],
     ['every file starts with a header comment', headerCommentRule],
     ['no array is spread into the arguments of push, unshift, Math.min or Math.max', spreadRule],
+    ['the client and the gateways assign no function literal to a property', functionAssignmentRule],
     ['only cluster/ knows the protocol versions that are no longer supported', oldVersionRule],
   ]);
 }

@@ -1,6 +1,7 @@
 /**
  * Architecture rules on file structure: every file has a header comment, no array is spread into calls such as
- * `push`, only cluster/ knows old protocol versions, and the repository root contains only the expected entries.
+ * `push`, no function literal is assigned to a property, only cluster/ knows old protocol versions, and the repository
+ * root contains only the expected entries.
  */
 import { PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import { at, type SourceTree, type Violation } from './source-tree.ts';
@@ -22,6 +23,25 @@ export function spreadRule(tree: SourceTree): Violation[] {
       at(file, index, 'spreads an array into arguments; use base/arrays.ts'),
     ),
   );
+}
+
+/** The folders whose objects often live for only one call. */
+const perCallFolder = /^(?:adapters|client|gateway|http|redis)\//;
+/** Matches an assignment such as `parts.send = (frame) => …`. */
+const functionAssignment = /\.#?\w+ =\s+(?:async )?(?:function\b|\([^()]*\)(?:: [^=;]+)? =>)/g;
+
+/**
+ * Reports function literals that are assigned to a property. V8 allocates those in the old generation, so all that they
+ * refer to survives until a full collection.
+ */
+export function functionAssignmentRule(tree: SourceTree): Violation[] {
+  return [...tree.values()]
+    .filter(({ path }) => perCallFolder.test(path))
+    .flatMap((file) =>
+      [...file.text.matchAll(functionAssignment)].map(({ index }) =>
+        at(file, index, 'assigns a function literal to a property; declare it as a constant first'),
+      ),
+    );
 }
 
 const OLD_VERSION = String.raw`[1-${PROTOCOL_VERSION_OLDEST - 1}]\b(?!\.\d)`;

@@ -202,11 +202,12 @@ export class Conversions {
       return cancelled;
     };
     let ended: Promise<void> | null = null;
-    held.endConversion = (): Promise<void> => {
+    const endConversion = (): Promise<void> => {
       this.#requests.giveUp(operation, releasedError(held));
       ended ??= this.#waitAtMostOneLease(cancel());
       return ended;
     };
+    held.endConversion = endConversion;
     const lost = (): void => void held.endConversion?.();
     held.signal.addEventListener('abort', lost, { once: true });
     try {

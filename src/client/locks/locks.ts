@@ -98,11 +98,12 @@ export class Locks<V> implements LockHost<V> {
       this.#onConversionSettled(held),
     );
     this.#releases = new Releases(dispatcher, this.#requests);
-    dispatcher.session.lockSequences = (partition) => {
+    const lockSequences = (partition: number): number[] => {
       const waits = dispatcher.requests.filter((request) => request.queued && request.partition === partition);
       const grants = this.held.at(partition).flatMap((held) => [held.sequence, held.previousSequence]);
       return [...grants, ...waits.map(({ sequence }) => sequence)];
     };
+    dispatcher.session.lockSequences = lockSequences;
   }
 
   get(key: Key, options?: ReadOptions): Promise<V | null> {

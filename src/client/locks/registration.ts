@@ -120,10 +120,11 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     const removeCloseListener = host.onClose(() => registration.#closer.abort());
     registration.#adopt(lock);
     const removeDrainListener = host.onDrain(() => void registration.close());
-    registration.#removeCloseListener = (): void => {
+    const removeListeners = (): void => {
       removeCloseListener();
       removeDrainListener();
     };
+    registration.#removeCloseListener = removeListeners;
     return registration;
   }
 

@@ -37,8 +37,9 @@ export class CallScope implements Disposable {
   ) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
-    this.close = (): void => this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
-    this.#cleanups.push(core.onClose(isBusy === undefined ? this.close : () => isBusy() || this.close()));
+    const close = (): void => this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
+    this.close = close;
+    this.#cleanups.push(core.onClose(isBusy === undefined ? close : () => isBusy() || close()));
     if (signal !== undefined)
       this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
   }

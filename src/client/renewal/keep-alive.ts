@@ -51,9 +51,10 @@ export class KeepAlive {
   constructor(dispatcher: Dispatcher) {
     const { session, ports } = dispatcher;
     this.#dispatcher = dispatcher;
-    session.verify = (partition): void => {
+    const verify = (partition: number): void => {
       if (!this.#urgent.has(partition)) this.renewSoon([partition]);
     };
+    session.verify = verify;
     session.pauses.onLongPause(() => this.#onLongPause());
     ports.turn.onEnd(this.#beforeFlush);
     this.#scheduleCheck();

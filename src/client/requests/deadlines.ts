@@ -32,12 +32,13 @@ export class Deadlines {
     this.#parts = parts;
     // Node.js runs timers before it reads sockets. The check is deferred to the end of the event-loop turn, so that
     // replies that have already arrived are processed first.
-    this.#onTimer = (): void => {
+    const onTimer = (): void => {
       const nowMs = parts.session.pauses.observe(parts.clock);
       if (this.#needsSweep(nowMs)) return parts.timers.atTurnEnd(() => this.#sweep(nowMs));
       this.#timer = null;
       if (parts.endings.active > 0) this.watch();
     };
+    this.#onTimer = onTimer;
   }
 
   /**

@@ -42,10 +42,11 @@ export class OwnWrites {
     const writes = writesOf(operation).filter(({ key }) => attempt.hasRequested(key));
     if (writes.length === 0) return;
     const { resolve } = operation;
-    operation.resolve = (result) => {
+    const onResolved: typeof resolve = (result) => {
       if (wasApplied(result)) for (const write of writes) this.#writes.push(write);
       resolve(result);
     };
+    operation.resolve = onResolved;
   }
 
   /** Runs the callback of `attempt`, and returns its result. */

@@ -72,8 +72,8 @@ export class Sender {
     this.#clock = clock;
     this.#encoder = new RequestEncoder();
     this.#attacher = new Attacher(session, parts.options.name, clock);
-    session.hasRoom = (partition): void => this.#sendHeldWrites(partition);
-    session.onVerified = (partition): void => waiting.wakeAt(partition);
+    session.hasRoom = this.#sendHeldWrites.bind(this);
+    session.onVerified = waiting.wakeAt.bind(waiting);
     session.pauses.onLongPause(() => this.#reconsiderUnsentWrites());
   }
 

@@ -88,7 +88,8 @@ export class Transactions {
   /** Reads the states of keys in one slot, for WATCH. */
   watch(keys: readonly string[]): Promise<Watched[]> {
     const parts = this.#partsFor(null, () => 0);
-    parts.tracksAbsence = () => this.isExact;
+    const tracksAbsence = (): boolean => this.isExact;
+    parts.tracksAbsence = tracksAbsence;
     return repeat(parts, ADVICE, async (attempt) => {
       await attempt.readEntries(keys);
       return keys
@@ -206,7 +207,7 @@ export class Transactions {
   #paceBulkCommits(parts: TransactionParts<string>): void {
     const { send } = parts;
     let hasWaited = false;
-    parts.send = (opcode, first, payload, turn) => {
+    const sendPaced: typeof send = (opcode, first, payload, turn) => {
       if (opcode === ATOM && isBulk(payload, 0, payload.length)) {
         if (!hasWaited) {
           hasWaited = true;
@@ -216,6 +217,7 @@ export class Transactions {
       }
       return send(opcode, first, payload, turn);
     };
+    parts.send = sendPaced;
   }
 
   /**
@@ -228,7 +230,7 @@ export class Transactions {
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
     if (units.some(({ watched }) => watched !== null)) {
       const tracked = new Set(watchedKeysOf(units, (state) => Boolean(state?.absence)));
-      parts.tracksAbsence = (key) => tracked.has(key);
+      parts.tracksAbsence = tracked.has.bind(tracked);
     }
     let latest: Run | undefined;
     let hasMetExpiry = false;
@@ -243,13 +245,14 @@ export class Transactions {
     };
     const { send } = parts;
     // A bulk commit waits after it has been encoded, so its TTLs are updated only when it is sent (X24).
-    parts.send = (opcode, first, payload, turn) => {
+    const sendWithCurrentTtls: typeof send = (opcode, first, payload, turn) => {
       if (opcode === ATOM) latest?.updateTtlsIn(payload);
       return send(opcode, first, payload, turn);
     };
+    parts.send = sendWithCurrentTtls;
     // The size of a batch of plain commands is bounded, so its commit needs no pause.
     if (units.some((unit) => unit.isAtomic && (units.length === 1 || maybeSlow(unit)))) this.#paceBulkCommits(parts);
-    parts.onRead = (bytes) => snapshot.onRead(bytes);
+    parts.onRead = snapshot.onRead.bind(snapshot);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
       this.#attempt(units, keys, attempt, snapshot, startRun, { deadlineMs: parts.deadlineMs, isShared });
     let [conflicts, readConflicts] = [0, 0];

@@ -201,6 +201,15 @@ test('an import cycle is reported unless one of its imports is type-only', (t) =
   t.deepEqual(judge(circle('import type')), []);
 });
 
+test('a function literal that a gateway assigns to a property is reported, but a constant is not', (t) => {
+  const lines = ['// A file.', 'a.b = (c): void => d;', 'a.#b = async () => d;', 'const e = () => d;', 'a.b = e;'];
+  const problem = 'assigns a function literal to a property; declare it as a constant first';
+  t.deepEqual(judge({ 'redis/a.ts': lines.join('\n') }), [
+    `src/redis/a.ts:2 ${problem}`,
+    `src/redis/a.ts:3 ${problem}`,
+  ]);
+});
+
 test('a source file without a header comment is reported', (t) => {
   t.deepEqual(judge({ 'lock/a.ts': 'const a = 1;' }), ['src/lock/a.ts:1 does not start with a header comment']);
   t.deepEqual(judge({ 'cli/a.ts': '#!/usr/bin/env node\n/** A. */\n' }), []);
