@@ -127,6 +127,8 @@ export class Operation {
   sequence: number = NO_SEQUENCE;
   attachEpoch = 0;
   attachOperation = 0;
+  /** The number under which `Waiting` holds the request, or 0 if it does not. */
+  waitingId = 0;
   /** True if an earlier attempt may have taken effect. */
   unknown = false;
   /** True if the node has added this lock request to the lock's wait queue. */

@@ -3,6 +3,7 @@
  * attachment or a retry. Retry delays are shorter just after a failure, and a new connection or routing table triggers
  * an immediate retry.
  */
+import { ReleasingMap } from '../../base/releasing-map.ts';
 import { nextDelayMs } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { Operation } from './operation.ts';
@@ -19,7 +20,9 @@ const FAILOVER_MS = 2000;
 export class Waiting {
   readonly #ports: ClientPorts;
   readonly #attempt: (operation: Operation) => void;
-  readonly #idle: Set<Operation> = new Set();
+  /** Every step of a wave passes through this map, so a `Set` would prolong their lives. */
+  readonly #idle: ReleasingMap<number, Operation> = new ReleasingMap();
+  #lastId = 0;
   #failedAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(ports: ClientPorts, attempt: (operation: Operation) => void) {
@@ -29,15 +32,18 @@ export class Waiting {
 
   /** Parks a request until it is woken or its deadline passes. */
   add(operation: Operation): void {
-    this.#idle.add(operation);
+    operation.waitingId ||= ++this.#lastId;
+    this.#idle.set(operation.waitingId, operation);
   }
 
   delete(operation: Operation): boolean {
-    return this.#idle.size > 0 && this.#idle.delete(operation);
+    const { waitingId } = operation;
+    operation.waitingId = 0;
+    return waitingId !== 0 && this.#idle.delete(waitingId);
   }
 
   has(operation: Operation): boolean {
-    return this.#idle.has(operation);
+    return operation.waitingId !== 0;
   }
 
   get size(): number {
@@ -45,7 +51,7 @@ export class Waiting {
   }
 
   all(): Operation[] {
-    return [...this.#idle];
+    return [...this.#idle.values()];
   }
 
   /**
@@ -70,7 +76,7 @@ export class Waiting {
     operation.cancelRetry();
     operation.retry = this.#ports.timers.after(operation.delayMs, () => {
       operation.retry = null;
-      if (this.#idle.delete(operation)) this.#attempt(operation);
+      if (this.delete(operation)) this.#attempt(operation);
     });
     operation.retry.keepProcess?.(false); // The timer of `Deadlines` decides whether a request keeps the process alive.
   }
@@ -86,7 +92,6 @@ export class Waiting {
   /** Retries those of the requests that are waiting, except writes whose value is still being uploaded. */
   wake(operations: readonly Operation[]): void {
     for (const operation of operations)
-      if ((operation.link === null || operation.body !== null) && this.#idle.delete(operation))
-        this.#attempt(operation);
+      if ((operation.link === null || operation.body !== null) && this.delete(operation)) this.#attempt(operation);
   }
 }

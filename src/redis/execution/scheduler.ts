@@ -3,6 +3,7 @@
  * connection has one lane. With `--redis-order slot`, each slot has its own, and the lanes run concurrently, except that
  * a possible release waits for the earlier writes of other kinds.
  */
+import { ReleasingMap } from '../../base/releasing-map.ts';
 import type { Effect } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
 import { isRelease, type Outcome, type Unit } from './unit.ts';
@@ -31,8 +32,9 @@ export class Scheduler {
   #isStrict = true;
   /** The number of times that a request has had to wait for the end of one in another slot. */
   #rounds = 0;
-  readonly #unfinished: Set<Unit> = new Set();
-  readonly #lastOfLane: Map<string, Unit> = new Map();
+  /** The units by their sequence numbers. */
+  readonly #unfinished: ReleasingMap<number, Unit> = new ReleasingMap();
+  readonly #lastOfLane: ReleasingMap<string, Unit> = new ReleasingMap();
   /** The number of unfinished units with each effect other than `read`. */
   readonly #writes: Map<Effect, number> = new Map();
   #writeCount = 0;
@@ -103,10 +105,10 @@ export class Scheduler {
     this.#lastOfLane.set(lane, unit);
     const sameKind = unit.effect === 'several' ? 0 : (this.#writes.get(unit.effect) ?? 0);
     if (isRelease(unit.effect) && this.#writeCount > sameKind) {
-      for (const earlier of this.#unfinished) if (this.#blocks(earlier, unit)) unit.blockers += 1;
+      for (const earlier of this.#unfinished.values()) if (this.#blocks(earlier, unit)) unit.blockers += 1;
       if (unit.blockers > 0) this.#blocked.add(unit);
     }
-    this.#unfinished.add(unit);
+    this.#unfinished.set(unit.sequence, unit);
     this.#count(unit, 1);
     if (this.#followsFailure(unit)) this.end(unit, new OutageError(false, SKIPPED_TEXT));
     else if (unit.previous === null && (expectsMore || (this.#isStrict && fitsWave(unit))))
@@ -184,7 +186,7 @@ export class Scheduler {
   #withFollowers(failed: Unit): Unit[] {
     if (failed.state !== 'waiting') this.outages += 1;
     const units: Unit[] = [];
-    for (const unit of this.#unfinished) {
+    for (const unit of this.#unfinished.values()) {
       const hasStarted = unit.state === 'running' || unit.state === 'batched';
       if (unit !== failed && (unit.sequence < failed.sequence || hasStarted || !this.#followsFailure(unit))) continue;
       units.push(unit);
@@ -215,7 +217,7 @@ export class Scheduler {
   #remove(unit: Unit, startable: (Unit | null)[]): void {
     const { previous, next } = unit;
     unit.state = 'ended';
-    this.#unfinished.delete(unit);
+    this.#unfinished.delete(unit.sequence);
     this.#count(unit, -1);
     if (previous !== null) previous.next = next;
     if (next !== null) next.previous = previous;
