@@ -10,7 +10,8 @@ export const RELAY_PREFIX = 'redis/{channels}/';
 
 /** Returns the prefix of the database that contains a key, which is empty for database 0. */
 export function databasePrefixOf(key: string): string {
-  return key.startsWith('redis/{db') ? (DATABASE_PREFIXES.findLast((prefix) => key.startsWith(prefix)) as string) : '';
+  const prefix = key.startsWith('redis/{db') ? DATABASE_PREFIXES[Number.parseInt(key.slice(9, 11), 10)] : '';
+  return prefix !== undefined && key.startsWith(prefix) ? prefix : '';
 }
 
 /** Returns the native channel for a message. A name that looks relayed is relayed too, so that it arrives unchanged. */

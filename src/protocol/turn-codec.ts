@@ -13,7 +13,7 @@ import { READ_FLAGS } from './client-codec.ts';
 /** Bits 0 to 3, 6 and 7 of the flags of MGET. */
 export const TurnFlag = {
   mask: 0xcf,
-  /** The request belongs to a turn. The other flags have no effect without this one. */
+  /** The request belongs to a turn. The other flags describe that turn. */
   named: 0x01,
   /** Writes to the keys of the request wait until the turn ends (C42). */
   guards: 0x02,
@@ -22,6 +22,9 @@ export const TurnFlag = {
   /** The user may not write all keys of the turn (C43). The node that checks permissions sets this flag. */
   rationed: 0x08,
 } as const;
+
+/** The turn flags of a gateway's MGET whose keys may be in several partitions (X29). It belongs to no turn. */
+export const SPANNING_READ: number = TurnFlag.guards;
 
 /** The time after which a turn lapses. */
 export const TURN_MS = 250;
@@ -40,6 +43,11 @@ export function roundTripFlags(roundTripMs: number): number {
 /** Returns the approximate round-trip time of the client that has sent an MGET body with a turn. */
 export function roundTripIn(body: Uint8Array): number {
   return ((body[READ_FLAGS] as number) >> ROUND_TRIP_SHIFT) * ROUND_TRIP_STEP_MS;
+}
+
+/** Returns whether the MGET body at `bytes[start]` has the flags of `SPANNING_READ`. */
+export function isSpanningRead(bytes: Uint8Array, start: number): boolean {
+  return ((bytes[start + READ_FLAGS] as number) & TurnFlag.mask) === SPANNING_READ;
 }
 
 /** Returns the offset at which the operations of the MGET body in `bytes[start, end)` end. */

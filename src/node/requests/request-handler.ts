@@ -22,7 +22,7 @@ import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, WriteKind } from '../../protocol/operations.ts';
 import { isPoll } from '../../protocol/poll-codec.ts';
 import { checkRange } from '../../protocol/range-codec.ts';
-import { operationsEndOf } from '../../protocol/turn-codec.ts';
+import { isSpanningRead, operationsEndOf } from '../../protocol/turn-codec.ts';
 import { hasFlag, keyEndOf, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { handleClusterFrame } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
@@ -50,6 +50,7 @@ import type { Turns } from '../turns/turns.ts';
 import { acceptsTicket, bindFirstWrite } from './first-writes.ts';
 import { handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
+import { replySpanningRead } from './spanning-read.ts';
 import { WaveRequests } from './waves.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
 
@@ -381,6 +382,11 @@ export class RequestHandler implements FrameHandler {
     if (rejectIfTooManySteps(from, messageId, bytes, keyEnd, operationsEnd)) return;
     const slot = hashSlot(bytes, keyStart, keyEnd);
     const partition = slot >>> this.#shift;
+    if (from.decoder.acceptsLongFrames && isSpanningRead(bytes, start)) {
+      if (this.#context.primaries[partition]) replySpanningRead(this.#context, from, messageId, bytes, keyEnd, end);
+      else this.#forwardOrRedirect(partition, op.MGET, from, messageId, bytes, start, end);
+      return;
+    }
     if (rejectIfKeysElsewhere(this.#context, row, from, messageId, this.#shift, slot, bytes, start, keyEnd, end))
       return;
     const primary = this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end);

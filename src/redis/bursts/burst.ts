@@ -6,11 +6,12 @@ import { NOT_NOW } from '../../node/partition/partition-reads.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { BATCH_UNITS_MAX } from '../execution/batches.ts';
+import { hasWaves } from '../execution/waves.ts';
 import { encodeReply, OK, type Protocol } from '../reply.ts';
 import type { PlainCommands } from './plain-commands.ts';
 import { REPLY_BYTES_MAX, ReplyWriter } from './reply-writer.ts';
 
-/** The most GETs of a burst that only reads. Those whose values do not fit into its reply are sent again. */
+/** The number of keys at which a burst of reads takes no further command. What its reply omits is sent again. */
 const READS_MAX = 256;
 /** The size of the request or of the replies at which a burst takes no further command. */
 const BYTES_MAX: number = 512 * 1024;
@@ -28,6 +29,12 @@ export interface Burst {
   text: string | null;
   /** The operations of an MGET if `text` is null, and otherwise of an ATOM. It is null if no request is needed. */
   operations: Uint8Array | null;
+  /** For each command of a request that only reads, the length of its reply's array, or 0 for a GET. */
+  readonly arrays: number[];
+  /** The number of keys of a burst that only reads. */
+  readCount: number;
+  /** True if its request may name keys of several partitions. */
+  spans: boolean;
 }
 
 const replies = new ReplyWriter();
@@ -50,13 +57,21 @@ function takeRequest(count: number, length: number): Uint8Array {
  * follows it. With `isOneSlot`, all keys are known to be in one partition.
  */
 export function takeBurst(node: Node, commands: PlainCommands, protocol: Protocol, isOneSlot: boolean): Burst {
-  const burst: Burst = { ends: [], name: commands.name, text: null, operations: null };
+  const burst: Burst = { ends: [], name: '', text: null, operations: null, arrays: [], readCount: 0, spans: false };
   const partition = partitionAt(node, commands.key, commands.keyLength);
   const partitionOfKey = (): number => (isOneSlot ? partition : partitionAt(node, commands.key, commands.keyLength));
-  if (commands.name !== 'get') takeWrites(node, commands, protocol, partitionOfKey, burst);
+  if (!commands.isRead) takeWrites(node, commands, protocol, partitionOfKey, burst);
   else if (node.context.primaries[partition]) readLocally(node, commands, protocol, partitionOfKey, burst);
-  else takeReads(commands, partitionOfKey, burst);
+  else takeReads(node, commands, partitionOfKey, burst);
   return burst;
+}
+
+/** Adds the current read to a burst, and moves to the next command. Returns true if the burst may take that one too. */
+function addRead(burst: Burst, commands: PlainCommands): boolean {
+  burst.ends.push(commands.end);
+  burst.name = commands.name;
+  burst.readCount += commands.keyCount;
+  return burst.readCount < READS_MAX && commands.next() && commands.isRead;
 }
 
 function readLocally(
@@ -66,45 +81,59 @@ function readLocally(
   partitionOf: () => number,
   burst: Burst,
 ): void {
-  do {
+  const tryRead = (): boolean => {
     const primary = node.context.primaries[partitionOf()];
-    if (!primary || node.context.stopping) break;
+    if (!primary || node.context.stopping || replies.length >= BYTES_MAX) return false;
     const key = commands.key.subarray(0, commands.keyLength);
     const slot = primary.reads.slotNow(key);
-    if (slot === NOT_NOW || !replies.tryAddSlot(primary.state.keys, slot, protocol)) break;
+    if (slot === NOT_NOW || !replies.tryAddSlot(primary.state.keys, slot, protocol)) return false;
     countSyncRead(node, key);
-    burst.ends.push(commands.end);
-  } while (burst.ends.length < READS_MAX && replies.length < BYTES_MAX && commands.next() && commands.name === 'get');
+    commands.nextKey();
+    return true;
+  };
+  while (replies.tryAddRead(arrayLengthOf(commands), tryRead) && addRead(burst, commands));
   burst.text = replies.take();
 }
 
-/** The GETs before the first SET are a burst of their own, so that a stalled write does not delay them (X25). */
-function takeReads(commands: PlainCommands, partitionOf: () => number, burst: Burst): void {
-  const partition = partitionOf();
-  let at = wire.ATOMIC_COUNT_BYTES;
-  do {
-    at = addOperation(at, wire.AtomicKind.getEntry, commands, 0);
-    burst.ends.push(commands.end);
-  } while (
-    burst.ends.length < READS_MAX &&
-    at < BYTES_MAX &&
-    commands.next() &&
-    commands.name === 'get' &&
-    partitionOf() === partition
-  );
-  burst.operations = takeRequest(burst.ends.length, at);
+function arrayLengthOf({ name, keyCount }: PlainCommands): number {
+  return name === 'mget' ? keyCount : 0;
 }
 
-/** Returns the replies for the primary's reply to a burst that reads, up to the first value that it cannot serve. */
-export function repliesOfRead(reply: Uint8Array, protocol: Protocol): { text: string; count: number } {
-  let count = 0;
-  for (let at = wire.FAILED_REASON; at < reply.length && replies.length < REPLY_BYTES_MAX; count += 1) {
+/** The reads before the first SET are a burst of their own, so that a stalled write does not delay them (X25). */
+function takeReads({ context }: Node, commands: PlainCommands, partitionOf: () => number, burst: Burst): void {
+  const first = partitionOf();
+  const partitions = hasWaves(context) && context.settings.reads !== 'strict' ? context.clusterMap?.partitions : null;
+  let at = wire.ATOMIC_COUNT_BYTES;
+  const tryAddKeys = (): boolean => {
+    let end = at;
+    do {
+      const partition = partitionOf();
+      if (partition !== first && !(partitions && partitions[partition]?.primary === partitions[first]?.primary))
+        return false;
+      burst.spans ||= partition !== first;
+      end = addOperation(end, wire.AtomicKind.getEntry, commands, 0);
+    } while (commands.nextKey());
+    at = end;
+    burst.arrays.push(arrayLengthOf(commands));
+    return true;
+  };
+  while (tryAddKeys() && addRead(burst, commands));
+  burst.operations = takeRequest(burst.readCount, at);
+}
+
+/** Returns the replies for the primary's reply to a burst that reads, up to the first command that it cannot serve. */
+export function repliesOfRead(burst: Burst, reply: Uint8Array, protocol: Protocol): { text: string; count: number } {
+  let at = wire.FAILED_REASON;
+  const tryAddValue = (): boolean => {
+    if (at >= reply.length || replies.length >= REPLY_BYTES_MAX) return false;
     const size = readU32(reply, at + wire.ENTRY_SIZE);
     if ((readU32(reply, at) | readU32(reply, at + 4)) === 0) replies.addText(encodeReply(null, protocol));
-    else if (!replies.tryAddValue(reply, at + wire.ENTRY_VALUE, size)) break;
+    else if (!replies.tryAddValue(reply, at + wire.ENTRY_VALUE, size)) return false;
     at += wire.ENTRY_VALUE + size;
-  }
-  return { text: replies.take(), count };
+    return true;
+  };
+  const failed = burst.arrays.findIndex((length) => !replies.tryAddRead(length, tryAddValue));
+  return { text: replies.take(), count: failed < 0 ? burst.arrays.length : failed };
 }
 
 /** Takes a SET and the commands after it. Their GETs use this node's replica, and the commit checks those keys (X25). */
@@ -154,6 +183,7 @@ function takeWrites(
     burst.ends.length < BATCH_UNITS_MAX &&
     at + replies.length < BYTES_MAX &&
     commands.next() &&
+    commands.name !== 'mget' &&
     partitionOf() === partition
   );
   burst.text = replies.take();

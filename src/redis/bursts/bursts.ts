@@ -1,11 +1,13 @@
 /**
- * Serves the plain GETs and SETs at the start of a connection's input with one request (X29). The input is consumed only
+ * Serves the plain reads and SETs at the start of a connection's input with one request (X29). The input is consumed only
  * when they have their replies, so whatever a burst cannot serve simply takes the usual path.
  */
+import type { RequestTurn } from '../../client/transactions/attempt.ts';
 import { plainStep } from '../../client/transactions/operations.ts';
 import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { DONE_OUTCOME, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
+import { SPANNING_READ } from '../../protocol/turn-codec.ts';
 import type { Connection } from '../connection.ts';
 import { hasOrdinaryState } from '../dispatch.ts';
 import { OutageError } from '../errors.ts';
@@ -19,6 +21,8 @@ import { PlainCommands } from './plain-commands.ts';
  * failure, up to this limit.
  */
 const BACKOFF_MAX = 256;
+
+const SPANNING: RequestTurn = { field: SPANNING_READ, overtakes: null };
 
 const commands = new PlainCommands();
 
@@ -58,9 +62,11 @@ export class Bursts {
     }
     // A command must not wait for a unit whose batch or wave it could join, or with which it may run concurrently.
     if (scheduler.size > 0 && (prefix === '' || !scheduler.hasStartedAll)) return false;
-    if (!commands.reset(bytes, offset, prefix, user).next()) return false;
-    // A single command has a native request (X1).
-    if (commands.end === bytes.length && scheduler.size === 0) return false;
+    // In a cluster with one partition, the usual path counts the MGETs that more partitions would split.
+    const takesMget = prefix !== '' || gateway.node.context.partitionCount > 1;
+    if (!commands.reset(bytes, offset, prefix, user, takesMget).next()) return false;
+    // A single GET or SET has a native request (X1).
+    if (commands.name !== 'mget' && commands.end === bytes.length && scheduler.size === 0) return false;
     const isObserved = gateway.sampler.current !== null || gateway.node.context.audit.hasPrefixes;
     return (
       !isObserved &&
@@ -101,13 +107,13 @@ export class Bursts {
     const complete = this.#host.reserve(operations.length + (burst.text?.length ?? 0));
     const total = burst.ends.length;
     this.isRunning = true;
-    this.readCount = burst.text === null ? total : 0;
+    this.readCount = burst.readCount;
     let [replies, count]: [string | OutageError, number] = ['', 0];
     try {
       const reply = await gateway.keys.client
         .transactionParts()
-        .send(burst.text === null ? MGET : ATOM, step, operations);
-      if (burst.text === null) ({ text: replies, count } = repliesOfRead(reply, protocol));
+        .send(burst.text === null ? MGET : ATOM, step, operations, burst.spans ? SPANNING : undefined);
+      if (burst.text === null) ({ text: replies, count } = repliesOfRead(burst, reply, protocol));
       else if (reply[DONE_OUTCOME] === DoneOutcome.applied) [replies, count] = [burst.text, total];
     } catch (error) {
       const reply = gateway.toReply(error);

@@ -16,6 +16,19 @@ export class ReplyWriter {
     for (let at = 0; at < text.length; at += 1) this.#bytes[this.length++] = text.charCodeAt(at);
   }
 
+  /**
+   * Adds the reply to a GET, or with an `arrayLength` other than 0 to an MGET, by calling `tryAddNext` for each value.
+   * If that returns false, so does this method, and it adds nothing.
+   */
+  tryAddRead(arrayLength: number, tryAddNext: () => boolean): boolean {
+    const { length } = this;
+    if (arrayLength > 0) this.addText(`*${arrayLength}\r\n`);
+    let left = arrayLength || 1;
+    while (left > 0 && tryAddNext()) left -= 1;
+    if (left > 0) this.length = length;
+    return left === 0;
+  }
+
   /** Adds a stored value. Returns false if it is large, or may be a collection. */
   tryAddValue(source: Uint8Array, start: number, size: number): boolean {
     if (size > INLINE_VALUE_BYTES_MAX || (size > 0 && source[start] === MARK_START)) return false;

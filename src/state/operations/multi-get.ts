@@ -62,34 +62,48 @@ export function writeMultiGot(
   if (mayHaveExpired) writeExpired(frames, keys, cursor.reset(bytes, start, end));
   for (const get = cursor.reset(bytes, start, end); get.next();) {
     if (!isGetKind(get.kind)) continue;
-    const hasLimit = get.end > get.keyEnd;
-    if (!hasLimit && frames.frameBytes >= SCAN_PAGE_BYTES_MAX) break;
-    const slot = keys.access(bytes, get.keyStart, get.keyEnd);
-    const length = slot < 0 ? 0 : keys.valueLength(slot);
-    const defaultLimit = get.kind === AtomicKind.get ? ATOMIC_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX;
-    const isLarge = length > (hasLimit ? readU32(bytes, get.keyEnd) : defaultLimit);
-    const sent = isLarge ? Math.min(length, hasLimit ? VALUE_PREFIX_BYTES : 0) : length;
-    if (frames.frameBytes + sent > LARGE_PAGE_BYTES) break;
-    if (isLarge && get.kind === AtomicKind.get) return get;
-    writeRevision(frames, keys, slot);
-    frames.u32(length);
-    if (get.kind !== AtomicKind.get) {
-      const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
-      const isTracked = slot < 0 && get.kind === AtomicKind.getTracked && absences !== undefined;
-      frames.u48(isTracked ? absences.track(bytes, get.keyStart, get.keyEnd) : deadlineMs);
-      // The key was alive when a deferred read arrived, so its deadline may have passed since.
-      frames.u48(deadlineMs === 0 ? 0 : Math.max(1, deadlineMs - nowMs));
-    }
-    if (sent === 0) continue;
-    frames.reserve(sent);
-    if (sent === length) keys.copyValue(slot, frames.buffer, frames.length);
-    else {
-      const offset = keys.valueOffset(slot);
-      copyBytes(keys.valueChunk(slot), offset, offset + sent, frames.buffer, frames.length);
-    }
-    frames.length += sent;
+    if (get.end === get.keyEnd && frames.frameBytes >= SCAN_PAGE_BYTES_MAX) break;
+    const result = writeGot(frames, keys, keys.access(bytes, get.keyStart, get.keyEnd), get, nowMs, absences);
+    if (result !== 'written') return result === 'too-large' ? get : null;
   }
   return null;
+}
+
+/** Appends the result of one get, whose key is in `slot`, unless it does not fit into the page or into a transaction. */
+export function writeGot(
+  frames: FrameWriter,
+  keys: KeyTable,
+  slot: number,
+  get: AtomicReader,
+  nowMs: number,
+  absences?: AbsenceTracker,
+): 'written' | 'page-full' | 'too-large' {
+  const { bytes } = get;
+  const hasLimit = get.end > get.keyEnd;
+  const length = slot < 0 ? 0 : keys.valueLength(slot);
+  const defaultLimit = get.kind === AtomicKind.get ? ATOMIC_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX;
+  const isLarge = length > (hasLimit ? readU32(bytes, get.keyEnd) : defaultLimit);
+  const sent = isLarge ? Math.min(length, hasLimit ? VALUE_PREFIX_BYTES : 0) : length;
+  if (frames.frameBytes + sent > LARGE_PAGE_BYTES) return 'page-full';
+  if (isLarge && get.kind === AtomicKind.get) return 'too-large';
+  writeRevision(frames, keys, slot);
+  frames.u32(length);
+  if (get.kind !== AtomicKind.get) {
+    const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
+    const isTracked = slot < 0 && get.kind === AtomicKind.getTracked && absences !== undefined;
+    frames.u48(isTracked ? absences.track(bytes, get.keyStart, get.keyEnd) : deadlineMs);
+    // The key was alive when a deferred read arrived, so its deadline may have passed since.
+    frames.u48(deadlineMs === 0 ? 0 : Math.max(1, deadlineMs - nowMs));
+  }
+  if (sent === 0) return 'written';
+  frames.reserve(sent);
+  if (sent === length) keys.copyValue(slot, frames.buffer, frames.length);
+  else {
+    const offset = keys.valueOffset(slot);
+    copyBytes(keys.valueChunk(slot), offset, offset + sent, frames.buffer, frames.length);
+  }
+  frames.length += sent;
+  return 'written';
 }
 
 /** Lists the checks that have passed because their keys have expired (C44). */

@@ -1,9 +1,11 @@
-/** X29: runs of plain GETs and SETs, on a simulated cluster. */
+/** X29: runs of plain GETs, MGETs and SETs, on a simulated cluster. */
 import type { Channel } from '../../../src/base/ports.ts';
 import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { DEFAULT_STORE } from '../../../src/testing/store/machine-store.ts';
 import { encodeCommand } from '../../../tools/resp-client.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
-import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 import { inTurn, pipelined } from '../support/clients.ts';
 import { codesOf, SimGateway } from '../support/simulated.ts';
 
@@ -127,3 +129,98 @@ scenario('the replies that a burst has built count as memory until its commit', 
   await c.sleep(50);
   t.is(countedBytes(), 0);
 });
+
+scenario('an MGET treats a collection as absent, and returns a large value, on every node', {}, async (t, c) => {
+  const large = 'x'.repeat(70_000);
+  await c.client.put(`${PREFIX}large`, large);
+  for (const seat of c.seats) {
+    const { redis } = await connected(c, seat);
+    t.deepEqual(await pipelined(redis, 'MGET a none a', 'GET a', 'MGET a', 'MGET a hash', 'MGET a large', 'GET a'), [
+      ['old', null, 'old'],
+      'old',
+      ['old'],
+      ['old', null],
+      ['old', large],
+      'old',
+    ]);
+    t.deepEqual(await pipelined(redis, 'SET b 1', 'MGET a b', 'DEL b'), ['+OK', ['old', '1'], 1]);
+  }
+});
+
+const PARTITIONED = { partitions: 8, store: DEFAULT_STORE };
+const KEYS = Array.from({ length: 40 }, (_, at) => `k${at}`);
+
+scenario('GETs and MGETs of keys in all partitions of one primary take one request', PARTITIONED, async (t, c) => {
+  await Promise.all(KEYS.map((key) => c.client.put(key, key)));
+  const redis = await new SimGateway(c).connect();
+  await redis.call('GET', 'k0');
+  const reads = countOf(c, 'read');
+  const replies = await pipelined(redis, ...KEYS.map((key) => `GET ${key}`), `MGET none ${KEYS.join(' ')}`);
+  t.deepEqual(replies, [...KEYS, [null, ...KEYS]]);
+  t.is(countOf(c, 'read') - reads, 1);
+});
+
+scenario('MGETs whose values exceed one reply return all of them', PARTITIONED, async (t, c) => {
+  const values = KEYS.map((key) => key.padEnd(30_000));
+  await Promise.all(KEYS.map((key, at) => c.client.put(key, values[at] as string)));
+  for (const seat of c.seats) {
+    const redis = await new SimGateway(c, seat).connect();
+    const replies = await pipelined(redis, 'MGET k0 k1', `MGET ${KEYS.join(' ')}`, 'GET k2');
+    t.deepEqual(replies, [values.slice(0, 2), values, values[2]]);
+  }
+});
+
+scenario('reads in several partitions return no write before it is stored', PARTITIONED, async (t, c) => {
+  await Promise.all(KEYS.map((key) => c.client.put(key, 'old')));
+  const redis = await new SimGateway(c).connect();
+  const recover = c.suffer('stalled');
+  const written = c.client.put('k20', 'new');
+  await c.sleep(50);
+  redis.send(...KEYS.map((key) => ['GET', key]));
+  for (let at = 0; at < 20; at += 1) t.is(await redis.next(), 'old');
+  const delayed = redis.next();
+  t.true(await Promise.race([delayed.then(() => false), c.sleep(200).then(() => true)]));
+  recover();
+  await written;
+  t.is(await delayed, 'new');
+});
+
+const LAYOUTS: Record<string, Setup> = {
+  'three nodes': {},
+  'five nodes': { nodes: 5 },
+  'a witness': { nodes: 4, witness: 3 },
+};
+for (const [name, layout] of Object.entries(LAYOUTS))
+  scenario(
+    `with ${name}, reads of several partitions keep their order through a failover`,
+    { ...PARTITIONED, ...layout },
+    async (t, c) => {
+      const { primary } = c;
+      const keys = KEYS.slice(0, 6);
+      let [acknowledged, isWriting] = [0, true];
+      const writeAll = async (): Promise<void> => {
+        for (const key of keys) await c.client.put(key, `${acknowledged + 1}`, { timeoutMs: 30_000 });
+        acknowledged += 1;
+      };
+      await writeAll();
+      const read = async (seat: Seat): Promise<void> => {
+        const redis = await new SimGateway(c, seat).connect();
+        const reversed = keys.toReversed();
+        for (let isMget = true; isWriting; isMget = !isMget) {
+          const before = acknowledged;
+          const commands = isMget ? [`MGET ${reversed.join(' ')}`] : reversed.map((key) => `GET ${key}`);
+          const rounds = (await pipelined(redis, ...commands)).flat().map(Number);
+          const isOrdered = rounds.every((round, at) => round >= (rounds[at - 1] ?? before));
+          t.true(isOrdered, `${rounds} after ${before}`);
+          await c.sleep(3);
+        }
+      };
+      const reading = Promise.all(c.seats.filter((seat) => seat !== primary).map(read));
+      while (acknowledged < 20) {
+        if (acknowledged === 10) c.kill([primary]);
+        await writeAll();
+      }
+      isWriting = false;
+      await reading;
+    },
+  );
