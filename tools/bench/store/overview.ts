@@ -21,9 +21,11 @@ const FULL_LOOPS = 256;
 const HELD_SHARE = 0.9;
 const TIMEOUT_MS = 60_000;
 const WAIT_CONNECTIONS = 16;
-const BEHIND = 'keyval';
-const LEGEND = `keyval: SQLite, merged by size, synced after the reply. \`through\` and etcd sync before the reply.
-Redis: two asynchronous replicas, appendfsync everysec. \`WAIT 2\` waits for both. redlock: three such primaries.
+const DEFAULT = 'keyval';
+const BEHIND = '`behind`';
+const LEGEND = `keyval has its default store, and like etcd syncs before the reply. \`behind\` syncs after it.
+Redis: two asynchronous replicas, appendfsync everysec. redlock: three such primaries.
+Redis, synced: appendfsync always, and WAIT for both replicas.
 keyval's costs at fixed rates can miss merges that it defers beyond a round. The group steady counts those.
 A lock includes its release, and keyval's runs an empty callback.
 Full load is ${FULL_LOOPS} loops. Ratios divide the first row by the other.`;
@@ -71,17 +73,23 @@ async function openRedis(
 ): Promise<Record<string, System>> {
   const start = async (...args: string[]): Promise<RedisServer> =>
     stack.use(await RedisServer.start(['--appendonly', 'yes', '--dir', mkdtempSync(join(folder, 'redis-')), ...args]));
-  const primary = await start('--repl-diskless-sync-delay', '0');
-  const replicaOf = ['--replicaof', '127.0.0.1', `${primary.port}`];
-  const pids = [primary, await start(...replicaOf), await start(...replicaOf)].map(({ pid }) => pid);
+  const startReplicated = async (appendfsync: string): Promise<{ primary: RedisServer; pids: number[] }> => {
+    const primary = await start('--appendfsync', appendfsync, '--repl-diskless-sync-delay', '0');
+    const replica = ['--appendfsync', appendfsync, '--replicaof', '127.0.0.1', `${primary.port}`];
+    const pids = [primary, await start(...replica), await start(...replica)].map(({ pid }) => pid);
+    await fillRedis(primary, data);
+    return { primary, pids };
+  };
+  const [plain, synced] = [await startReplicated('everysec'), await startReplicated('always')];
   const lockServers = [await start(), await start(), await start()];
-  await fillRedis(primary, data);
   // Automatic pipelining sends one pipeline at a time, which would make a call wait for the previous round trip.
   const connect = ({ client }: RedisServer): Redis =>
     stack.adopt(client.duplicate({ enableAutoPipelining: false }), (copy) => copy.disconnect());
   const pipelined = (waits: boolean, add: (pipeline: ChainableCommander, key: string, value: string) => void): Step => {
     // WAIT blocks its connection, so the calls of one event-loop turn share a WAIT, and the next turn uses another one.
-    const clients = Array.from({ length: waits ? WAIT_CONNECTIONS : 1 }, () => connect(primary));
+    const clients = Array.from({ length: waits ? WAIT_CONNECTIONS : 1 }, () =>
+      connect((waits ? synced : plain).primary),
+    );
     let batch: { readonly pipeline: ChainableCommander; readonly sent: Promise<void> } | null = null;
     let batches = 0;
     const send = async (pipeline: ChainableCommander): Promise<void> => {
@@ -105,8 +113,8 @@ async function openRedis(
     return { pids: lockServers.map(({ pid }) => pid), lock };
   };
   return {
-    Redis: { pids, get: pipelined(false, (pipeline, key) => pipeline.get(key)), put: put(false) },
-    'Redis, `WAIT 2`': { pids, put: put(true) },
+    Redis: { pids: plain.pids, get: pipelined(false, (pipeline, key) => pipeline.get(key)), put: put(false) },
+    'Redis, synced': { pids: synced.pids, put: put(true) },
     redlock: locking(lockServers.map(connect)),
     'redlock, pipelined': locking(lockServers.map(({ client }) => client)),
   };
@@ -121,8 +129,8 @@ function ratioCell<Name extends string>(
   system: string,
   name: Name,
 ): string {
-  if (system === BEHIND) return '';
-  return spreadText(spreadOf(ratiosOf(column(all[BEHIND] ?? [], name), column(all[system] ?? [], name))));
+  if (system === DEFAULT) return '';
+  return spreadText(spreadOf(ratiosOf(column(all[DEFAULT] ?? [], name), column(all[system] ?? [], name))));
 }
 
 /** Yields one Markdown table for each operation and load. */
@@ -130,8 +138,8 @@ export async function* compareSystems(settings: WriteSettings): AsyncGenerator<s
   const { rounds, rates, roundMs, warmUpMs } = settings;
   await using stack = new AsyncDisposableStack();
   const systems: Record<string, System> = {
+    [DEFAULT]: await openKeyval(stack, settings, { store: 'through', mergeBySize: true }),
     [BEHIND]: await openKeyval(stack, settings, RECOMMENDED),
-    '`through`': await openKeyval(stack, settings, { ...RECOMMENDED, store: 'through' }),
     'No store': await openKeyval(stack, settings, { store: 'none' }),
     etcd: await openEtcd(stack, settings),
     ...(await openRedis(stack, settings)),
