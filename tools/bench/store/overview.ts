@@ -136,6 +136,7 @@ function ratioCell<Name extends string>(
 /** Yields one Markdown table for each operation and load. */
 export async function* compareSystems(settings: WriteSettings): AsyncGenerator<string> {
   const { rounds, rates, roundMs, warmUpMs } = settings;
+  process.setMaxListeners(20); // Each server that is not keyval's has an exit listener.
   await using stack = new AsyncDisposableStack();
   const systems: Record<string, System> = {
     [DEFAULT]: await openKeyval(stack, settings, { store: 'through', mergeBySize: true }),
