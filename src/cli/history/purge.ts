@@ -114,7 +114,7 @@ async function erase(client: BytesClient, patienceMs: number): Promise<Outcome> 
   const text = `the versions are deleted, but may remain in the files of ${counted(unconfirmed.length, 'node')}; each node erases them when it can, and repeating the command confirms that`;
   if (unconfirmed.length > 0) return { unconfirmed, left, failure: new KeyvalError('KV_AMBIGUOUS', text) };
   note(
-    `${counted(result.length, 'node has', 'nodes have')} erased the deleted values; the current value of a key remains`,
+    `${counted(result.length, 'node has', 'nodes have')} erased the deleted values; if a current value is secret too, overwrite it and purge again`,
   );
   return { unconfirmed, left, failure: null };
 }

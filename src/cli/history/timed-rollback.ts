@@ -22,7 +22,8 @@ const KEYS_PER_BATCH = 250;
 export const SKIP_REASONS = {
   truncated:
     'its history may no longer reach back to that time; look for the version with keyval history, and use --to',
-  purged: 'its history, or that of a prefix, was purged after that time; write the right value, or restore a backup',
+  purged:
+    'its history, or that of a prefix, was purged after that time; check the key, and write the right value if necessary',
   changed: 'it has changed during the rollback',
   ephemeral: 'it is now ephemeral',
   expiring: 'its value has a TTL and is therefore not in the history; --force overwrites it',

@@ -35,7 +35,8 @@ for (const storeMode of ['through', 'behind'] as const)
       })();
       t.deepEqual(await run('history --purge --prefix config/'), {
         ...ok('purged 8 versions\n'),
-        stderr: 'keyval: 1 node has erased the deleted values; the current value of a key remains\n',
+        stderr:
+          'keyval: 1 node has erased the deleted values; if a current value is secret too, overwrite it and purge again\n',
       });
       isPurged = true;
       await writes;
@@ -72,7 +73,10 @@ test.serial(
       { code, ...JSON.parse(stdout) },
       { code: 0, purged: 0, unconfirmed: [], left: left.map((name) => ({ file: join(data, name) })) },
     );
-    t.regex(stderr, /1 node has erased the deleted values; the current value of a key remains/);
+    t.regex(
+      stderr,
+      /1 node has erased the deleted values; if a current value is secret too, overwrite it and purge again/,
+    );
     t.regex(stderr, /has left .*rescued-1\.backup, which may contain the values/);
     t.deepEqual(filesWithSecret(data), left);
   },
