@@ -60,7 +60,9 @@ export const rollback: Command = {
     at: valueOption('restore the state at this time, such as 2026-03-01T02:30:00Z, or this long ago, such as 10m'),
     prefix: valueOption('with --at, roll back all keys that start with this prefix, instead of KEY'),
     'dry-run': flag('with --at, list the changes and write nothing'),
-    force: flag('with --at, also overwrite keys that have a TTL, and delete those that had one'),
+    force: flag(
+      'with --at, also overwrite keys that have a TTL, delete those that had one, and restore those under a purged prefix',
+    ),
     'if-revision': valueOption('with --to, write only if the key now has this revision'),
     ...fenceOptions,
   },
@@ -127,7 +129,7 @@ async function planOf(client: BytesClient, selection: Selection, atMs: number, v
     );
   const isDryRun = values.flag('dry-run');
   const ephemeralKeys = isDryRun ? (await findEphemeralKeys(client, selection.name)).names : new Set<string>();
-  return { selection, atMs, policies, isDryRun, overwritesExpiring: values.flag('force'), ephemeralKeys };
+  return { selection, atMs, policies, isDryRun, isForced: values.flag('force'), ephemeralKeys };
 }
 
 async function restoreTime(client: BytesClient, plan: RollbackPlan, format: Format): Promise<void> {
@@ -173,7 +175,9 @@ async function restoreTime(client: BytesClient, plan: RollbackPlan, format: Form
     policy.history === 'off' ? [] : (findGap(policy, plan.atMs) ?? []),
   );
   for (const prefix of timed.purgedPrefixes())
-    problems.push(`a purge under '${oneLine(prefix)}' may have removed all versions of deleted keys`);
+    problems.push(
+      `a purge under '${oneLine(prefix)}' may have removed versions, even all of a deleted key${plan.isForced ? '' : '; --force uses those that remain'}`,
+    );
   if (skipped > 0) problems.unshift(`it skips ${counted(skipped, 'key')}`);
   if (problems.length > 0) throw new KeyvalError('KV_CONFLICT', `the rollback is incomplete: ${problems.join('; ')}`);
 }

@@ -53,6 +53,7 @@ async function markRecords(client: BytesClient, selection: Selection): Promise<(
     if (name !== undefined) await client.admin().recordPurge({ name, untilMs });
   } catch (error) {
     if (!isTooOld(error as KeyvalError)) throw withState(error, 'nothing was purged');
+    note('the cluster cannot record a purge before version 10, so do not roll these keys back to an earlier time');
   }
   return ({ key, timeMs }) => timeMs <= untilMs && purgeNameOf(key).startsWith(name ?? '');
 }

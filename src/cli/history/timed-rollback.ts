@@ -23,7 +23,7 @@ export const SKIP_REASONS = {
   truncated:
     'its history may no longer reach back to that time; look for the version with keyval history, and use --to',
   purged:
-    'its history, or that of a prefix, was purged after that time; check the key, and write the right value if necessary',
+    'its history, or that of a prefix, was purged after that time; check the key, and write the right value or use --to',
   changed: 'it has changed during the rollback',
   ephemeral: 'it is now ephemeral',
   expiring: 'its value has a TTL and is therefore not in the history; --force overwrites it',
@@ -45,8 +45,8 @@ export interface RollbackPlan {
   /** Sorted by prefix. */
   readonly policies: readonly SelectedPolicy[];
   readonly isDryRun: boolean;
-  /** True to overwrite the keys that have a TTL, and to delete those that had one. */
-  readonly overwritesExpiring: boolean;
+  /** True to overwrite the keys that have a TTL, to delete those that had one, and to restore those under purged prefixes. */
+  readonly isForced: boolean;
   /** By `keyText`, the keys that are known to be ephemeral. Only a dry run needs them, because it tries no write. */
   readonly ephemeralKeys: ReadonlySet<string>;
 }
@@ -95,7 +95,7 @@ export class TimedRollback {
     const { selection, atMs } = this.#plan;
     const purgesOf = purgeNameOf(selection.name, selection.isPrefix);
     const runBatch = async (): Promise<Step[]> => {
-      // A purge marks before it deletes, so the marks that are read after a listing explain all that it has missed.
+      // A purge marks before it deletes, so the marks that are read after a listing explain what it has missed.
       const { purges = [] } = await this.#client.admin().policiesAnswer({ purgesOf });
       this.#purges = purges.filter(({ untilMs }) => untilMs > atMs);
       return awaitAllWrites(batch.splice(0).map((listed) => this.#rollBack(listed)));
@@ -127,12 +127,12 @@ export class TimedRollback {
 
   async #rollBack(listed: ListedKey): Promise<Step> {
     const { key, current, records } = listed;
-    const { atMs, policies, overwritesExpiring, ephemeralKeys } = this.#plan;
+    const { atMs, policies, isForced, ephemeralKeys } = this.#plan;
     const policy = policies[this.#prefixes.match(key, 0, key.length)];
     if (!isRecording(policy) || (records.length === 0 && recordPrefixOf(key) === null))
       return { key, action: current === null ? 'unchanged' : 'unrecorded' };
     const purgeName = purgeNameOf(key);
-    if (this.#purges.some(({ name }) => purgeName.startsWith(name))) {
+    if (this.#purges.some(({ name }) => (isForced ? purgeName === name : purgeName.startsWith(name)))) {
       this.#skippedNames.add(purgeName);
       return { key, action: 'skip', reason: 'purged' };
     }
@@ -143,7 +143,7 @@ export class TimedRollback {
     if (record !== undefined && !(await this.#reachesBack(listed, record, policy)))
       return { key, action: 'skip', reason: 'truncated' };
     if ((isExpiring || isEphemeral) && (record?.revision ?? 0n) === 0n) return { key, action: 'temporary' };
-    if (record?.revision === 0n && !overwritesExpiring) {
+    if (record?.revision === 0n && !isForced) {
       const absence = await this.#readAbsence(record);
       if (absence === null) return { key, action: 'skip', reason: 'changed' };
       if (absence === 'ttl') return { key, action: 'skip', reason: 'had-ttl' };
@@ -152,7 +152,7 @@ export class TimedRollback {
     const isSaved = record?.revision === (current?.revision ?? 0n);
     if (record === undefined || (isSaved && !isExpiring)) return { key, action: 'unchanged' };
     if (isEphemeral) return { key, action: 'skip', reason: 'ephemeral' };
-    if (isExpiring && !isSaved && !overwritesExpiring) return { key, action: 'skip', reason: 'expiring' };
+    if (isExpiring && !isSaved && !isForced) return { key, action: 'skip', reason: 'expiring' };
     try {
       return await (record.revision === 0n ? this.#delete(listed) : this.#restore(listed, record));
     } catch (error) {

@@ -383,7 +383,9 @@ export class RequestHandler implements FrameHandler {
     const slot = hashSlot(bytes, keyStart, keyEnd);
     const partition = slot >>> this.#shift;
     if (from.decoder.acceptsLongFrames && isSpanningRead(bytes, start)) {
-      if (this.#context.primaries[partition]) replySpanningRead(this.#context, from, messageId, bytes, keyEnd, end);
+      const { counts } = this.#host.dataPlane.hotKeys;
+      if (this.#context.primaries[partition])
+        replySpanningRead(this.#context, counts, from, messageId, bytes, keyEnd, end);
       else this.#forwardOrRedirect(partition, op.MGET, from, messageId, bytes, start, end);
       return;
     }

@@ -7,6 +7,7 @@ import { MGOT } from '../../protocol/opcode.ts';
 import { writeGot } from '../../state/operations/multi-get.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
+import type { HotKeys } from '../hot-keys/hot-keys.ts';
 import { NOT_NOW } from '../partition/partition-reads.ts';
 
 /**
@@ -15,6 +16,7 @@ import { NOT_NOW } from '../partition/partition-reads.ts';
  */
 export function replySpanningRead(
   { primaries, partitionCount }: NodeContext,
+  counts: HotKeys['counts'],
   from: Connection,
   messageId: number,
   bytes: Uint8Array,
@@ -31,9 +33,9 @@ export function replySpanningRead(
     const primary = primaries[partitionOfSlot(hashSlot(bytes, keyStart, keyEnd), partitionCount)];
     if (!primary || kind !== AtomicKind.getEntry || get.end > keyEnd) break;
     const slot = primary.reads.slotNow(bytes.subarray(keyStart, keyEnd));
-    if (slot === NOT_NOW) break;
+    if (slot === NOT_NOW || writeGot(frames, primary.state.keys, slot, get, primary.logTimeMs()) !== 'written') break;
     from.units += 1;
-    writeGot(frames, primary.state.keys, slot, get, primary.logTimeMs());
+    counts.read(bytes, keyStart, keyEnd, false);
   }
   frames.end();
 }

@@ -82,8 +82,13 @@ export class Bursts {
     const { gateway, prefix, protocol } = connection;
     const burst = takeBurst(gateway.node, commands, protocol, prefix !== '');
     const { ends, text, operations } = burst;
-    if (ends.length === 0) return false;
+    if (ends.length === 0) {
+      // An MGET may have copied many values before the one that it cannot serve.
+      if (commands.name === 'mget') this.#backOff(1, 0);
+      return false;
+    }
     if (operations === null) {
+      this.#backOff(ends.length, ends.length);
       this.#consume(burst, ends.length, offset);
       this.#host.send(text as string);
       return true;
@@ -125,9 +130,14 @@ export class Bursts {
     this.isRunning = false;
     this.readCount = 0;
     if (count > 0) this.#consume(burst, count, offset);
+    this.#backOff(total, count);
+    complete(replies, count);
+  }
+
+  /** Adjusts the backoff after a burst has served `count` of its `total` commands. */
+  #backOff(total: number, count: number): void {
     this.#skipped = count === 0 ? total * this.#backoff : 0;
     this.#backoff = count === 0 ? Math.min(4 * this.#backoff, BACKOFF_MAX) : Math.max(1, this.#backoff >> 1);
-    complete(replies, count);
   }
 
   #consume({ ends, name }: Burst, count: number, offset: number): void {

@@ -313,3 +313,17 @@ test.serial('a purged prefix of deleted keys makes a rollback incomplete, unless
   await kv.admin().setPolicy('config/old/', { history: 'off' });
   t.is((await run(`rollback --prefix config/ --at ${at}`)).code, 0);
 });
+
+test.serial('with --force, a rollback restores the keys under a purged prefix, and remains incomplete', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  for (const key of ['config/a', 'config/b']) await kv.put(key, 'old');
+  const at = await markTime();
+  await kv.put('config/a', 'new');
+  t.is((await run('history --purge --prefix config/')).code, 0);
+  await kv.put('config/b', 'bad');
+  t.regex((await run(`rollback --prefix config/ --at ${at}`)).stderr, /it skips 2 keys.*--force uses those/);
+  const { code, stderr } = await run(`rollback --prefix config/ --at ${at} --force`);
+  t.is(code, 4);
+  t.regex(stderr, /incomplete: a purge under 'config\/'/);
+  t.deepEqual(Object.values(await contentOf(kv)), ['new', 'old']);
+});

@@ -88,7 +88,10 @@ test.serial('with a hold at version 9, a purge deletes the versions and fails wi
   await kv.put('config/k', SECRET);
   const { code, stdout, stderr } = await run('history --purge config/k');
   t.deepEqual([code, stdout], [1, 'purged 1 version\n']);
-  t.regex(stderr, /has not confirmed.*\n.*KV_VERSION: .*remain in the nodes' files.*complete the upgrade/);
+  t.regex(
+    stderr,
+    /cannot record a purge.*\n.*has not confirmed.*\n.*KV_VERSION: .*remain in the nodes' files.*complete the upgrade/,
+  );
 });
 
 needs('postgres').serial('with PostgreSQL, a purge deletes the versions and names the database', async (t) => {

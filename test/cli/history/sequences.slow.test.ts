@@ -170,10 +170,10 @@ class Sequence {
   }
 
   /** Returns the action for each key, or the reason why it is skipped. */
-  async #rollBack(atMs: number, overwritesExpiring: boolean): Promise<Map<string, string>> {
+  async #rollBack(atMs: number, isForced: boolean): Promise<Map<string, string>> {
     const { kv } = this.#production;
     const selection = selectionOf('rollback', undefined, new Values({ _: [], prefix: this.#prefix }));
-    const plan = { selection, atMs, policies: await policiesOf(kv, selection), isDryRun: false, overwritesExpiring };
+    const plan = { selection, atMs, policies: await policiesOf(kv, selection), isDryRun: false, isForced };
     const steps = new TimedRollback(kv, { ...plan, ephemeralKeys: new Set() }).run(listKeys(kv, selection));
     const outcomes = new Map<string, string>();
     for await (const step of steps)

@@ -35,7 +35,7 @@ test('a rollback skips the keys whose value or history changes after it has list
     atMs,
     policies,
     isDryRun: false,
-    overwritesExpiring: false,
+    isForced: false,
     ephemeralKeys: new Set<string>(),
   };
   const steps = await Array.fromAsync(new TimedRollback(bytes, plan).run(overtaken()));
@@ -65,7 +65,7 @@ test('after the count is raised, a rollback to an earlier time skips only the ke
     atMs,
     policies,
     isDryRun: false,
-    overwritesExpiring: false,
+    isForced: false,
     ephemeralKeys: new Set<string>(),
   };
   const steps = await Array.fromAsync(new TimedRollback(bytes, plan).run(listKeys(bytes, selection)));
@@ -89,7 +89,7 @@ test('after the count is lowered, a rollback skips a key whose version its own w
     atMs,
     policies,
     isDryRun: false,
-    overwritesExpiring: false,
+    isForced: false,
     ephemeralKeys: new Set<string>(),
   };
   t.like(await Array.fromAsync(new TimedRollback(bytes, plan).run(listKeys(bytes, selection))), [
@@ -119,11 +119,9 @@ scenario(
     // The simulated time is unrelated to the clock by which the rollback lets a history expire.
     const policies = (await policiesOf(bytes, selection)).map((policy) => ({ ...policy, historyTtlMs: Infinity }));
     const plan = { selection, atMs: (c.map.policies?.[0]?.historySinceMs ?? 0) + 30_000, policies, isDryRun: false };
-    const rollBack = (overwritesExpiring: boolean): Promise<string[]> =>
+    const rollBack = (isForced: boolean): Promise<string[]> =>
       Array.fromAsync(
-        new TimedRollback(bytes, { ...plan, overwritesExpiring, ephemeralKeys: new Set() }).run(
-          listKeys(bytes, selection),
-        ),
+        new TimedRollback(bytes, { ...plan, isForced, ephemeralKeys: new Set() }).run(listKeys(bytes, selection)),
         (step) => (step.action === 'skip' ? step.reason : step.action),
       );
     t.deepEqual(await rollBack(false), ['truncated', 'maybe-ttl', 'maybe-ttl']);
@@ -150,7 +148,7 @@ scenario(
       atMs,
       policies,
       isDryRun: true,
-      overwritesExpiring: false,
+      isForced: false,
       ephemeralKeys: new Set<string>(),
     };
     const preview = (keys = listKeys(bytes, selection)): Promise<string[]> =>

@@ -1,4 +1,5 @@
 /** X29: runs of plain GETs, MGETs and SETs, on a simulated cluster. */
+import { mock } from 'node:test';
 import type { Channel } from '../../../src/base/ports.ts';
 import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -158,6 +159,20 @@ scenario('GETs and MGETs of keys in all partitions of one primary take one reque
   const replies = await pipelined(redis, ...KEYS.map((key) => `GET ${key}`), `MGET none ${KEYS.join(' ')}`);
   t.deepEqual(replies, [...KEYS, [null, ...KEYS]]);
   t.is(countOf(c, 'read') - reads, 1);
+});
+
+scenario('the reads of several partitions count towards the hot keys', PARTITIONED, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const read = mock.method(nodeOf(c.primary).dataPlane.hotKeys.counts, 'read');
+  await redis.call('MGET', ...KEYS);
+  t.is(read.mock.callCount(), KEYS.length);
+});
+
+scenario('MGETs that keep meeting a collection soon stop reading their keys twice', {}, async (t, c) => {
+  const { redis } = await connected(c, c.primary);
+  const reads = countOf(c, 'read');
+  for (let left = 100; left > 0; left -= 1) await redis.call('MGET', 'a', 'b', 'c', 'hash');
+  t.true(countOf(c, 'read') - reads < 120, `${countOf(c, 'read') - reads}`);
 });
 
 scenario('MGETs whose values exceed one reply return all of them', PARTITIONED, async (t, c) => {
