@@ -146,24 +146,29 @@ async function playRound(servers: Servers, report: Report, seed: number, round: 
   await conversation.send(subscriber, [subscribe]);
   let blocked: Promise<void> | undefined;
   for (const { isOther, commands, pauseMs, mode } of planRound(source)) {
-    // RESET selects database 0.
-    const sent = commands.flatMap((args) => (nameOf(args) === 'reset' ? [args, ['select', source.database]] : [args]));
+    const sent = commands.flatMap((args) => withCompanion(args, source.database));
     const pair = isOther ? other : own;
     if (mode === 'blocked') blocked = conversation.send(pair, sent);
     else if (mode === 'scan') await conversation.scan(pair, sent[0] as Args);
     else await conversation.send(pair, sent);
     if (conversation.hasDiffered) return false;
     if (mode !== 'blocked') await blocked;
-    if (pauseMs === undefined) continue;
-    await delay(pauseMs);
-    // Redis's MEMORY USAGE reports an expired key until another command or a background task has removed it.
-    await other[0].call('exists', ...source.allKeys);
+    if (pauseMs !== undefined) await delay(pauseMs);
   }
   await conversation.send(own, [['publish', source.channel, LAST_MESSAGE], ['quit']]);
   if (!conversation.hasDiffered)
     conversation.compare(subscribe, ...(await onBoth(subscriber, (client) => readMessages(client).catch(String))));
   await conversation.send(subscriber, [['reset']]);
   return !conversation.hasDiffered;
+}
+
+/** Returns a command together with any other that it needs to be comparable. */
+function withCompanion(args: Args, database: string): Args[] {
+  // RESET selects database 0.
+  if (nameOf(args) === 'reset') return [args, ['select', database]];
+  // Redis's MEMORY USAGE reports an expired key until another command or a background task has removed it.
+  const isUsage = /^memory$/i.test(args[0] as string) && args.length > 2;
+  return isUsage ? [['exists', args[2] as string], args] : [args];
 }
 
 async function readMessages(client: RespClient): Promise<string> {
