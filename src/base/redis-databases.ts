@@ -1,8 +1,10 @@
 /** The native names of the keys, locks and messages of the numbered Redis databases (X18). */
 
+const BEFORE_NUMBER = 'redis/{db';
+
 /** The key prefix of each database, by its number. The hash tag puts a database into one partition. */
 export const DATABASE_PREFIXES: readonly string[] = Array.from({ length: 16 }, (_, database) =>
-  database === 0 ? '' : `redis/{db${database}}/`,
+  database === 0 ? '' : `${BEFORE_NUMBER}${database}}/`,
 );
 
 /** The prefix of the native channels that carry the messages from all numbered databases. */
@@ -10,7 +12,8 @@ export const RELAY_PREFIX = 'redis/{channels}/';
 
 /** Returns the prefix of the database that contains a key, which is empty for database 0. */
 export function databasePrefixOf(key: string): string {
-  const prefix = key.startsWith('redis/{db') ? DATABASE_PREFIXES[Number.parseInt(key.slice(9, 11), 10)] : '';
+  if (!key.startsWith(BEFORE_NUMBER)) return '';
+  const prefix = DATABASE_PREFIXES[Number.parseInt(key.slice(BEFORE_NUMBER.length, BEFORE_NUMBER.length + 2), 10)];
   return prefix !== undefined && key.startsWith(prefix) ? prefix : '';
 }
 

@@ -32,7 +32,10 @@ export const SKIP_REASONS = {
     'it was absent or had a TTL, and a version in the format of 0.5.0 does not say which; --force deletes it',
 } as const;
 
-/** What happens to a key. `unrecorded` leaves a key alone that has no history, and `temporary` one that has a TTL. */
+/**
+ * What the rollback does with one key. It does not write a key that is `unrecorded` (it has no history) or `temporary`
+ * (it has a TTL).
+ */
 export type Step = { readonly key: Uint8Array } & (
   | { readonly action: 'unchanged' | 'unrecorded' | 'temporary' }
   | { readonly action: 'restore' | 'delete'; readonly revision: bigint }

@@ -20,7 +20,7 @@ const FAILOVER_MS = 2000;
 export class Waiting {
   readonly #ports: ClientPorts;
   readonly #attempt: (operation: Operation) => void;
-  /** Every step of a wave passes through this map, so a `Set` would prolong their lives. */
+  /** The requests by their `waitingId`. A `Set` would keep removed ones in memory until a full garbage collection. */
   readonly #idle: ReleasingMap<number, Operation> = new ReleasingMap();
   #lastId = 0;
   #failedAtMs: number = Number.NEGATIVE_INFINITY;

@@ -11,7 +11,10 @@ import { encodeReply, OK, type Protocol } from '../reply.ts';
 import type { PlainCommands } from './plain-commands.ts';
 import { REPLY_BYTES_MAX, ReplyWriter } from './reply-writer.ts';
 
-/** The number of keys at which a burst of reads takes no further command. What its reply omits is sent again. */
+/**
+ * A burst of reads takes no further command once it has this many keys. Commands whose values do not fit into the
+ * primary's reply stay in the input, and start the next burst.
+ */
 const READS_MAX = 256;
 /** The size of the request or of the replies at which a burst takes no further command. */
 const BYTES_MAX: number = 512 * 1024;
