@@ -34,6 +34,8 @@ export class StoreSelection {
   readonly #default: DefaultStore | null;
   /** Why the default store cannot be used, as of the last `select`. */
   #obstacle: string | null = null;
+  /** True if the replayed log shows an abandoned filling, whose file this node may not have deleted before it stopped. */
+  #mayHaveUnfinishedStore = false;
 
   constructor(context: NodeContext, create: (store: Store) => OwnStore) {
     const { store, previousStore } = context.ports;
@@ -68,11 +70,14 @@ export class StoreSelection {
   }
 
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
-    // The files of an abandoned filling would occupy the disks for nothing.
-    const isAbandoned =
-      before?.store?.isFilling && clusterMap.store === undefined && !this.#context.control.isReplaying;
-    if (this.#default !== null && (isAbandoned || clusterMap.store !== undefined))
-      (this.#wanted as OwnStore).isObsolete = isAbandoned === true;
+    // The files of an abandoned filling would occupy the disks for nothing, and block a later start of the store.
+    const isAbandoned = before?.store?.isFilling === true && clusterMap.store === undefined;
+    if (this.#default !== null && (isAbandoned || clusterMap.store !== undefined)) {
+      const wanted = this.#wanted as OwnStore;
+      const { isReplaying } = this.#context.control;
+      wanted.isObsolete = isAbandoned && !isReplaying;
+      this.#mayHaveUnfinishedStore = isAbandoned && isReplaying && !wanted.session.store.mayAdopt;
+    }
     this.#select(clusterMap);
   }
 
@@ -89,6 +94,11 @@ export class StoreSelection {
     this.isDecided ||= isSameChoice(this.choice, clusterMap.store);
     for (const other of this.stores) if (other !== this.current) other.preloader?.tick();
     const wanted = this.#wanted;
+    // An operator may have replaced the file since. Opening it proves that it belongs to this cluster (S25).
+    if (this.#mayHaveUnfinishedStore && wanted?.session.wasOpened) {
+      this.#mayHaveUnfinishedStore = false;
+      wanted.isObsolete = true;
+    }
     if (wanted !== this.current && (this.#default === null || wanted?.isObsolete)) wanted?.startNextJob();
   }
 
@@ -98,6 +108,7 @@ export class StoreSelection {
     const { choice } = this;
     if (!this.#isStandby && isSameChoice(choice, clusterMap?.store)) return null;
     const wanted = choice === null ? null : (this.#wanted as OwnStore);
+    if (wanted?.isObsolete) return null;
     const isFailing = wanted !== null && wanted.session.failure !== null;
     const mayAdopt = wanted?.session.store.mayAdopt === true;
     // One failing disk does not keep a new cluster from starting with its default store.

@@ -184,6 +184,31 @@ scenario(
 );
 
 scenario(
+  'S40: a node that is killed before it has deleted its unfinished store deletes it after the restart',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    await putKeys(c);
+    await c.client.admin().changeSettings({ onLoss: 'empty' });
+    await upgrade(c);
+    const first = c.seats[0] as Seat;
+    await c.until(() => c.map.store?.isFilling === true && first.store.local.copies.size > 0);
+    const repairs = [c.suffer('full', [last(c)]), c.suffer('stalled', [first])];
+    await c.until(() => c.map.store === undefined);
+    // With a later entry, the nodes record that the change is committed, and replay it when they start.
+    await c.client.admin().changeSettings({ replaceAfterMs: 120_000 });
+    await c.sleep(1000);
+    c.kill();
+    t.not(first.store.local.copies.size, 0);
+    for (const repair of repairs) repair();
+    c.boot();
+    await untilThrough(c);
+    await c.until(() => c.sim.serving);
+    t.deepEqual(await c.content(), {});
+    t.deepEqual(c.logged('partitions are not loaded'), []);
+  },
+);
+
+scenario(
   'S40: partitions that a kill loses before they were filled wait for an operator',
   previousRelease(DEFAULT_STORE),
   async (t, c) => {
