@@ -122,9 +122,10 @@ export class TimedRollback {
     return names.flatMap(({ bytes, isPrefix }) => (isPrefix && hasHistory(bytes) ? [bytes] : []));
   }
 
-  /** Returns the names of the purges, narrowed to the selection. */
+  /** Returns the names of the purges, narrowed to the selection. A prefix that a forced key passes remains a prefix. */
   #purgedNames(): string[] {
-    const own = purgeNameOf(this.#plan.selection.name, this.#plan.selection.isPrefix);
+    const { selection, isForced } = this.#plan;
+    const own = isForced && !selection.isPrefix ? '' : purgeNameOf(selection.name, selection.isPrefix);
     return [...new Set(this.#purges.map(({ name }) => (name.length > own.length ? name : own)))];
   }
 

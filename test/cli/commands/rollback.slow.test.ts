@@ -322,8 +322,10 @@ test.serial('with --force, a rollback restores the keys under a purged prefix, a
   t.is((await run('history --purge --prefix config/')).code, 0);
   await kv.put('config/b', 'bad');
   t.regex((await run(`rollback --prefix config/ --at ${at}`)).stderr, /it skips 2 keys.*--force uses those/);
-  const { code, stderr } = await run(`rollback --prefix config/ --at ${at} --force`);
-  t.is(code, 4);
-  t.regex(stderr, /incomplete: a purge under 'config\/'/);
+  for (const selection of ['config/a', '--prefix config/']) {
+    const { code, stderr } = await run(`rollback ${selection} --at ${at} --force`);
+    t.is(code, 4, selection);
+    t.regex(stderr, /incomplete: a purge under 'config\/'/);
+  }
   t.deepEqual(Object.values(await contentOf(kv)), ['new', 'old']);
 });
