@@ -73,10 +73,9 @@ export class StoreSelection {
     // The files of an abandoned filling would occupy the disks for nothing, and block a later start of the store.
     const isAbandoned = before?.store?.isFilling === true && clusterMap.store === undefined;
     if (this.#default !== null && (isAbandoned || clusterMap.store !== undefined)) {
-      const wanted = this.#wanted as OwnStore;
       const { isReplaying } = this.#context.control;
-      wanted.isObsolete = isAbandoned && !isReplaying;
-      this.#mayHaveUnfinishedStore = isAbandoned && isReplaying && !wanted.session.store.mayAdopt;
+      (this.#wanted as OwnStore).isObsolete = isAbandoned && !isReplaying;
+      this.#mayHaveUnfinishedStore = isAbandoned && isReplaying;
     }
     this.#select(clusterMap);
   }
@@ -94,12 +93,13 @@ export class StoreSelection {
     this.isDecided ||= isSameChoice(this.choice, clusterMap.store);
     for (const other of this.stores) if (other !== this.current) other.preloader?.tick();
     const wanted = this.#wanted;
-    // An operator may have replaced the file since. Opening it proves that it belongs to this cluster (S25).
-    if (this.#mayHaveUnfinishedStore && wanted?.session.wasOpened) {
+    if (this.#mayHaveUnfinishedStore && wanted?.session.knowsCopies) {
       this.#mayHaveUnfinishedStore = false;
-      wanted.isObsolete = true;
+      // An operator may have put another cluster's store in its place since.
+      wanted.isObsolete = wanted.session.copies.size > 0 && !wanted.adopts;
     }
-    if (wanted !== this.current && (this.#default === null || wanted?.isObsolete)) wanted?.startNextJob();
+    const hasWork = this.#default === null || this.#mayHaveUnfinishedStore || wanted?.isObsolete;
+    if (wanted !== this.current && hasWork) wanted?.startNextJob();
   }
 
   /** Returns this node's offer to the commander, or null if it has nothing to request or has yet to open its store. */

@@ -183,28 +183,49 @@ scenario(
   },
 );
 
+/** Kills all nodes after an abandoned filling, and returns the only one that has not deleted its store. */
+async function killBeforeDeletion(c: StoredCluster): Promise<Seat> {
+  await putKeys(c);
+  await c.client.admin().changeSettings({ onLoss: 'empty' });
+  await upgrade(c);
+  const first = c.seats[0] as Seat;
+  await c.until(() => c.map.store?.isFilling === true && first.store.local.copies.size > 0);
+  const repairs = [c.suffer('full', [last(c)]), c.suffer('stalled', [first])];
+  await c.until(() => c.map.store === undefined);
+  // With a later entry, the nodes record that the change is committed, and replay it when they start.
+  await c.client.admin().changeSettings({ replaceAfterMs: 120_000 });
+  await c.sleep(1000);
+  c.kill();
+  for (const repair of repairs) repair();
+  return first;
+}
+
+const deletionsOf = (c: StoredCluster) => c.logged('unfinished store was deleted').length;
+
 scenario(
   'S40: a node that is killed before it has deleted its unfinished store deletes it after the restart',
   previousRelease(DEFAULT_STORE),
   async (t, c) => {
-    await putKeys(c);
-    await c.client.admin().changeSettings({ onLoss: 'empty' });
-    await upgrade(c);
-    const first = c.seats[0] as Seat;
-    await c.until(() => c.map.store?.isFilling === true && first.store.local.copies.size > 0);
-    const repairs = [c.suffer('full', [last(c)]), c.suffer('stalled', [first])];
-    await c.until(() => c.map.store === undefined);
-    // With a later entry, the nodes record that the change is committed, and replay it when they start.
-    await c.client.admin().changeSettings({ replaceAfterMs: 120_000 });
-    await c.sleep(1000);
-    c.kill();
-    t.not(first.store.local.copies.size, 0);
-    for (const repair of repairs) repair();
-    c.boot();
+    await killBeforeDeletion(c);
+    t.is(deletionsOf(c), 2);
+    await c.start();
     await untilThrough(c);
-    await c.until(() => c.sim.serving);
     t.deepEqual(await c.content(), {});
-    t.deepEqual(c.logged('partitions are not loaded'), []);
+    t.is(deletionsOf(c), 3);
+  },
+);
+
+scenario(
+  'S40: a node that replays an abandoned filling retains a store whose copies another cluster wrote',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    const { copies } = (await killBeforeDeletion(c)).store.local;
+    for (const [partition, copy] of copies)
+      copies.set(partition, { ...copy, mark: copy.mark && { ...copy.mark, cluster: '0123456789abcdef' } });
+    c.boot();
+    await c.sleep(10_000);
+    t.is(deletionsOf(c), 2);
+    t.not(copies.size, 0);
   },
 );
 
