@@ -6,6 +6,7 @@ import { connect as connectTls } from 'node:tls';
 import { codeOfWire } from '../../src/errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { decodeWelcome, type Welcome } from '../../src/protocol/hello-codec.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { opcodeName } from '../../src/protocol/opcode.ts';
 import { frame, type HelloParts, hello as plainHello } from '../../test/helpers/bodies.ts';
 import { resetSocket } from '../reset-socket.ts';
@@ -26,9 +27,10 @@ const ANSWER_MS = 10_000;
  */
 export const OWNER: Buffer = Buffer.from('attacker');
 
-/** Returns the body of a HELO frame, by default that of a client. */
+/** Returns the body of a HELO frame, by default that of a client. A node with an older version would get no further. */
 export function hello({ role = 0, ...parts }: HelloParts = {}): Buffer {
-  return plainHello({ name: 'hostile', role, owner: role === 0 ? OWNER : null, ...parts });
+  const ofRole = role === 0 ? { owner: OWNER } : { version: PROTOCOL_VERSION };
+  return plainHello({ name: 'hostile', role, ...ofRole, ...parts });
 }
 
 export const HELO: Buffer = frame('HELO', 0, hello());

@@ -169,7 +169,7 @@ const peerFrames: Attack = {
       wire.send(frame(opcode, id + 1, Buffer.alloc(bytes, random.below(256))));
       wire.send(frame('PING', 0x1000_0000));
       const first = await wire.next(patience.hangMs);
-      const isRefused = codeIn(first) === 'KV_UNKNOWN_OPCODE';
+      const isRefused = codeIn(first) === (opcode === 'WAVE' ? 'KV_FORBIDDEN' : 'KV_UNKNOWN_OPCODE');
       // A node never replies to a DROP frame, so no rejection is expected for that opcode.
       tally.expect(isRefused || opcode === 'DROP', `${opcode} from a client: ${describeReply(first)}`);
       if (isRefused) tally.refused += 1;
