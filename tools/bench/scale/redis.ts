@@ -80,7 +80,9 @@ export class RedisSystem implements System {
     for (const { client } of replicas) await client.replicaof('127.0.0.1', this.#primary.port);
     const isLinked = async (): Promise<boolean> => {
       const infos = await Promise.all(replicas.map(({ client }) => client.info('replication')));
-      return infos.every((info) => info.includes('master_link_status:up'));
+      if (!infos.every((info) => info.includes('master_link_status:up'))) return false;
+      // The primary rejects SAVE until it has reaped the process that sent the copy.
+      return (await this.#primary.client.info('persistence')).includes('rdb_bgsave_in_progress:0');
     };
     await until(isLinked, { goal: 'both replicas are in sync', timeoutMs: STEP_TIMEOUT_MS, intervalMs: 100 });
   }
