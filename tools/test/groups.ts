@@ -11,6 +11,7 @@ import type { Detector } from './traits.ts';
  * run after the other real-time files, which could starve their processes for seconds.
  */
 export const SOLITARY_FILES: readonly string[] = [
+  'test/cluster/stalled-main-thread.slow.test.ts', // Starvation must not extend a stall beyond the tolerated 2 s.
   'test/examples/redis-lock.slow.test.ts', // The example switches to another node if a ping takes two seconds.
   'test/hostile/attacks.slow.test.ts',
   'test/redis/differential.slow.test.ts', // A node waits only one second for a script that another node has loaded.
