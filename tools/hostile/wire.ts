@@ -27,7 +27,10 @@ const ANSWER_MS = 10_000;
  */
 export const OWNER: Buffer = Buffer.from('attacker');
 
-/** Returns the body of a HELO frame, by default that of a client. A node with an older version would get no further. */
+/**
+ * Returns the body of a HELO frame, by default that of a client. A node's HELO has the current protocol version, because
+ * the cluster rejects an older one before it checks the other fields.
+ */
 export function hello({ role = 0, ...parts }: HelloParts = {}): Buffer {
   const ofRole = role === 0 ? { owner: OWNER } : { version: PROTOCOL_VERSION };
   return plainHello({ name: 'hostile', role, ...ofRole, ...parts });

@@ -33,8 +33,8 @@ export const SKIP_REASONS = {
 } as const;
 
 /**
- * What the rollback does with one key. It does not write a key that is `unrecorded` (it has no history) or `temporary`
- * (it has a TTL).
+ * The outcome of the rollback for one key. Only `restore` and `delete` write to the key. `unrecorded` means that the key
+ * has no history, and `temporary` means that it has a TTL or is ephemeral.
  */
 export type Step = { readonly key: Uint8Array } & (
   | { readonly action: 'unchanged' | 'unrecorded' | 'temporary' }
@@ -122,7 +122,10 @@ export class TimedRollback {
     return names.flatMap(({ bytes, isPrefix }) => (isPrefix && hasHistory(bytes) ? [bytes] : []));
   }
 
-  /** Returns the names of the purges, narrowed to the selection. A prefix that a forced key passes remains a prefix. */
+  /**
+   * Returns the names of the purges, narrowed to the selection. A forced rollback of one key gets the original names,
+   * because it does not skip a key under a purged prefix, and must report that prefix instead.
+   */
   #purgedNames(): string[] {
     const { selection, isForced } = this.#plan;
     const own = isForced && !selection.isPrefix ? '' : purgeNameOf(selection.name, selection.isPrefix);

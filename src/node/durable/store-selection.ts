@@ -95,7 +95,7 @@ export class StoreSelection {
     const wanted = this.#wanted;
     if (this.#mayHaveUnfinishedStore && wanted?.session.knowsCopies) {
       this.#mayHaveUnfinishedStore = false;
-      // An operator may have put another cluster's store in its place since.
+      // An operator may have replaced the file with another cluster's store, which must not be deleted.
       wanted.isObsolete = wanted.session.copies.size > 0 && !wanted.adopts;
     }
     const hasWork = this.#default === null || this.#mayHaveUnfinishedStore || wanted?.isObsolete;
